@@ -1,1 +1,1 @@
-"""A node: what REST, MCP over HTTP and the dashboard share, from the socket to the caller."""
+"""The HTTP server, and the networking and authentication that REST, MCP over HTTP and the dashboard share."""

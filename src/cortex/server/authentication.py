@@ -1,4 +1,4 @@
-"""From the headers of a request to the caller it comes from."""
+"""Authentication of requests, and construction of the caller from their headers."""
 
 import secrets
 from collections.abc import Mapping
@@ -19,47 +19,47 @@ CALLERS_MAX = 1_000
 
 Headers = Mapping[str, str]
 
-# Whoever owns the file, and comes with what only the owner can read.
+# The database's owner, authenticated by a secret that only the owner can read.
 _OWNER = ApiKeyAccess("owner", EVERYTHING, None)
 
 
 class Authenticator:
-    """Lets requests in by their API key.
+    """Authentication by API key.
 
-    `own_secret` lets the owner of the file in for as long as this process runs; it is told by `node_file` alone.
+    `own_secret` authenticates the database's owner while this process runs. It is published only through `node_file`.
     """
 
     def __init__(self, app: App) -> None:
         self.own_secret = secrets.token_urlsafe(32)
         self._app = app
         self._keys = ApiKeyCache(app.context.database, app.context.now)
-        # By what a key and two headers say: the same few callers come again and again.
-        self._contexts = lru_cache(CALLERS_MAX)(self._made)
+        # Contexts are cached by API key and headers, because the same few callers send most requests.
+        self._contexts = lru_cache(CALLERS_MAX)(self._create_context)
         self._own_project = app.context.caller.project
 
     def admit(self, headers: Headers, *, allow_stale: bool = False) -> ApiKeyAccess:
-        """Who the key in `Authorization: Bearer` stands for. Raises Unauthenticated, RateLimited."""
-        secret = _secret(headers)
-        return _OWNER if self._is_own(secret) else self._keys.admit(secret, allow_stale=allow_stale)
+        """Authenticate the API key in `Authorization: Bearer`. Raises Unauthenticated or RateLimited."""
+        secret = _read_bearer_token(headers)
+        return _OWNER if self._is_owner_secret(secret) else self._keys.admit(secret, allow_stale=allow_stale)
 
     def known(self, headers: Headers) -> ApiKeyAccess | None:
         """Return the key's current caller, or None if the key is no longer valid. The rate limit is not charged.
 
         Raises Unauthenticated if the request has no key, and Unavailable if the key cannot be checked.
         """
-        secret = _secret(headers)
-        return _OWNER if self._is_own(secret) else self._keys.known(secret)
+        secret = _read_bearer_token(headers)
+        return _OWNER if self._is_owner_secret(secret) else self._keys.known(secret)
 
     def readmit(self, hashed: bytes) -> ApiKeyAccess:
-        """Who the key with this digest stands for: that of a session. Raises Unauthenticated, RateLimited."""
+        """Authenticate a dashboard session by its API key's digest. Raises Unauthenticated or RateLimited."""
         return self._keys.readmit(hashed)
 
     async def close(self) -> None:
-        """Finish what is written down of keys in use."""
+        """Finish recording the last use of API keys."""
         await self._keys.settle()
 
     def context(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Context:
-        """What the operations of this caller may use. Raises Invalid, Forbidden for headers that do not fit."""
+        """Build the operation context for this caller. Raises Invalid or Forbidden for unacceptable headers."""
         if (project := self._app.current_context().caller.project) != self._own_project:
             self._own_project = project
             self._contexts.cache_clear()
@@ -67,55 +67,54 @@ class Authenticator:
         if FOR_MODEL in headers:
             context = replace(context, caller=replace(context.caller, for_model=True))
         if admitted is _OWNER and face == "rest" and FOLDER in headers:
-            # A command beside the node: anchors are about the worktree that it runs in.
+            # For a local command, resolve anchors in the worktree that the command runs in.
             folder = Path(unquote(headers[FOLDER], errors="surrogateescape"))
             if folder.is_absolute() and str(folder).isprintable():
                 return replace(context, caller=replace(context.caller, folder=folder))
         return context
 
     def caller(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Caller:
-        """The caller that a key and the headers beside it make. Raises Invalid, Forbidden for what does not fit."""
+        """Build the caller from an API key and headers. Raises Invalid or Forbidden for unacceptable headers."""
         return self.context(admitted, headers, face).caller
 
-    def _is_own(self, secret: str) -> bool:
+    def _is_owner_secret(self, secret: str) -> bool:
         return secrets.compare_digest(secret.encode(), self.own_secret.encode())
 
-    def _made(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Context:
-        return replace(self._app.context, caller=self._caller(admitted, unquote(agent), unquote(project), face))
+    def _create_context(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Context:
+        return replace(self._app.context, caller=self._create_caller(admitted, unquote(agent), unquote(project), face))
 
-    def _caller(self, admitted: ApiKeyAccess, named: str, project: str, face: str) -> Caller:
+    def _create_caller(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Caller:
         grant = admitted.grant
-        if named and actor_name(named) != named:
-            raise Invalid(
-                f"{named[:60]!r} is not a name of an agent", "give letters, digits, dots, dashes, '_' and '@'"
-            )
-        own = self._app.context.caller.actor if admitted is _OWNER else actor_name(admitted.name)
-        grant.check_agent(named or grant.agent or own)
+        if agent and actor_name(agent) != agent:
+            raise Invalid(f"invalid agent name {agent[:60]!r}", "use only letters, digits, dots, dashes, '_' and '@'")
+        default_actor = self._app.context.caller.actor if admitted is _OWNER else actor_name(admitted.name)
+        grant.check_agent(agent or grant.agent or default_actor)
         return Caller(
-            actor=grant.agent or named or own,
+            actor=grant.agent or agent or default_actor,
             face=face,
-            project=self._project(admitted, project),
+            project=self._choose_project(admitted, project),
             claimed=grant.agent is None and admitted is not _OWNER,
-            # A command beside the node: as on the file, its search first embeds what is pending. Hooks come as the
-            # owner too, but name no agent and must not wait for that.
-            alone=admitted is _OWNER and face == "rest" and bool(named),
+            # A local command embeds pending facts before searching, as it would without a server. Hooks also
+            # authenticate as the owner, but they name no agent and must not wait for embedding.
+            alone=admitted is _OWNER and face == "rest" and bool(agent),
             grant=grant,
         )
 
-    def _project(self, admitted: ApiKeyAccess, given: str) -> str:
-        """The project of requests that name none: the client's, else the only one of the key, else the node's own."""
-        if given:
-            return project_detection.check_name(given)
+    def _choose_project(self, admitted: ApiKeyAccess, requested: str) -> str:
+        """Return the default project: the client's, else the API key's only project, else the server's own."""
+        if requested:
+            return project_detection.check_name(requested)
         patterns = admitted.grant.reach.patterns
         if patterns is not None and len(patterns) == 1 and "*" not in patterns[0]:
             return patterns[0]
         return self._own_project
 
 
-def _secret(headers: Headers) -> str:
+def _read_bearer_token(headers: Headers) -> str:
     kind, _, secret = headers.get("authorization", "").partition(" ")
     if kind.lower() != "bearer" or not secret.strip():
         raise Unauthenticated(
-            "there is no API key", "send `Authorization: Bearer ctx_…`; `cortex key create --name N` makes a key"
+            "the request has no API key",
+            "send `Authorization: Bearer ctx_…`; create a key with `cortex key create --name N`",
         )
     return secret.strip()

@@ -1,4 +1,4 @@
-"""What is held in memory of bodies and messages while they come, which all together take so much at most."""
+"""A limit on the total memory used by incoming request bodies and WebSocket messages."""
 
 from typing import ClassVar, Self
 
@@ -7,13 +7,13 @@ from starlette.types import Message, Receive
 from cortex.base import limits
 from cortex.errors import Unavailable
 
-# What all bodies take that come at the same time in many parts: two of the largest and some more. Those of up to a
-# block always may.
+# The total for all bodies that are still arriving: room for two of maximum size, plus smaller ones. A body of up to one
+# block is always accepted.
 HTTP_ARRIVING_BYTES_MAX = 3 * limits.HTTP_BODY_BYTES_MAX
 
 
 class BodyBudget:
-    """One body on its way, for as long as the block lasts. To be used on one event loop."""
+    """A context manager that charges one incoming body against the budget. Use it on one event loop."""
 
     _all_bytes: ClassVar[int] = 0
 
@@ -24,40 +24,40 @@ class BodyBudget:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *told: object) -> None:
+    def __exit__(self, *exc_info: object) -> None:
         self.forget()
 
     def add(self, part: bytes) -> None:
-        """Hold one more part. Raises Unavailable for a large body where others take the room."""
+        """Buffer one more chunk. Raises Unavailable if the body is large and the budget is used up."""
         self._parts.append(part)
         self.count(len(part))
 
     def count(self, size: int) -> None:
-        """Take the room of so many more bytes, which somebody else holds. Raises as `add` does."""
+        """Charge bytes that are buffered elsewhere against the budget. Raises like `add`."""
         self.size += size
         BodyBudget._all_bytes += size
-        # None takes more than it leaves free: so however many are large, there is room for a smaller one.
+        # A body may not be larger than the space it leaves free, so there is always room for a smaller one.
         free = HTTP_ARRIVING_BYTES_MAX - BodyBudget._all_bytes
         if self.size > max(free, limits.HTTP_BLOCK_BYTES):
-            raise Unavailable("too many large requests come at once", "send it again", retry_after_ms=1_000)
+            raise Unavailable("too many large requests are arriving at once", "send it again", retry_after_ms=1_000)
 
     def take(self) -> bytes:
-        """All that came, which is whoever asks's from now on; its room is taken until the block ends."""
-        whole = b"".join(self._parts)
+        """Return the buffered body. Its size stays charged until the context exits."""
+        body = b"".join(self._parts)
         self._parts.clear()
-        return whole
+        return body
 
     def forget(self) -> None:
-        """Give the room back."""
+        """Return this body's share to the budget."""
         BodyBudget._all_bytes -= self.size
         self.size = 0
 
 
 def replay_first(first: Message, receive: Receive) -> Receive:
-    """What gives once more a message that was taken from `receive` already, and then what else comes."""
-    left = [first]
+    """Wrap `receive` so that it first returns a message that was already read from it."""
+    pending = [first]
 
-    async def receiving() -> Message:
-        return left.pop() if left else await receive()
+    async def receive_replayed() -> Message:
+        return pending.pop() if pending else await receive()
 
-    return receiving
+    return receive_replayed

@@ -1,6 +1,6 @@
-"""The questions that are asked most: kept in the file when a node ends, and answered once it starts again.
+"""Query cache warm-up: the most frequent queries are saved at shutdown and run again at start-up.
 
-They are in the database itself, so that they are as safe as what they ask for, and forgetting a fact deletes them.
+They are stored in the database, so they have the same protection as the facts, and forgetting a fact deletes them.
 """
 
 import asyncio
@@ -17,36 +17,36 @@ from cortex.ops.catalog import BY_NAME, BY_REQUEST
 from cortex.ops.invoke import decode
 from cortex.ops.operation import Request, encode_custom
 
-# The questions that a node answers before they are asked, after its start.
+# The number of queries to run at start-up, and the maximum size of each.
 ASKED_OFTEN_MAX = 100
 ASKED_BYTES_MAX = 4 << 10
 WARMING_PAUSE_SECONDS = 0.01
 
 
 async def warm_cache(app: App) -> int:
-    """Answer what was asked most before, one at a time. Returns how many answers are ready."""
+    """Run the saved queries one at a time, and return how many succeeded."""
     try:
         rows = await app.context.database.read(
             lambda tx: tx.execute("SELECT request FROM asked_often ORDER BY place").fetchall()
         )
     except CortexError:
-        return 0  # whoever asks for something is told what is wrong
+        return 0  # the first real request will report the error
     ready = 0
     for (text,) in typing.cast("list[tuple[str]]", rows):
         try:
-            await app.call(_read(text))
+            await app.call(_decode_request(text))
             ready += 1
         except (CortexError, msgspec.DecodeError, KeyError):
-            pass  # nobody asked for it yet, or another version of Cortex wrote it
-        # Whoever does ask comes first.
+            pass  # no client is waiting, and another version may have saved it
+        # Give real requests priority.
         await asyncio.sleep(WARMING_PAUSE_SECONDS)
     return ready
 
 
 async def save_top_questions(app: App) -> None:
-    """Write down what was asked most, for the next start. Nothing of it where a fact was forgotten meanwhile."""
+    """Save the most frequent queries for the next start, unless a fact has been forgotten since they were collected."""
     secret, often = app.context.answers.most_asked(ASKED_OFTEN_MAX)
-    texts = [text for text in map(_text, often) if len(text) <= ASKED_BYTES_MAX]
+    texts = [text for text in map(_encode_request, often) if len(text) <= ASKED_BYTES_MAX]
     if not texts or not app.context.database.writable:
         return
 
@@ -59,14 +59,14 @@ async def save_top_questions(app: App) -> None:
     try:
         await app.context.database.write(write)
     except CortexError:
-        pass  # the next start begins with nothing ready
+        pass  # the next start has a cold cache
 
 
-def _text(request: Any) -> str:
+def _encode_request(request: Any) -> str:
     name = BY_REQUEST[type(request)].name
     return msgspec.json.encode((name, request), enc_hook=encode_custom).decode()
 
 
-def _read(text: str) -> Request[Any]:
-    name, given = msgspec.json.decode(text, type=tuple[str, dict[str, Any]])
-    return decode(BY_NAME[name], given)
+def _decode_request(text: str) -> Request[Any]:
+    name, fields = msgspec.json.decode(text, type=tuple[str, dict[str, Any]])
+    return decode(BY_NAME[name], fields)

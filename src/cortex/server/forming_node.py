@@ -1,4 +1,4 @@
-"""A node of cluster.peers until it is a member: it answers the other nodes and liveness probes, and no clients."""
+"""A node listed in cluster.peers that has not joined yet. It answers peers and liveness probes, but not clients."""
 
 import asyncio
 import gc
@@ -25,18 +25,18 @@ from cortex.server.member_port import JOIN_BYTES_MAX, serve_in_background
 from cortex.settings import Settings
 
 SURVEY_SECONDS = 0.5
-# After a failed join, which may have downloaded a snapshot.
+# The pause after a failed join is longer, because each attempt may download a snapshot.
 RETRY_SECONDS = 2
 
 logger = logging.getLogger("cortex.cluster")
 
 
 async def become_member(settings: Settings, listening: socket.socket) -> None:
-    """Return once the file is a member's, however long the other nodes take. `listening` is the client port."""
+    """Wait, without a time limit, until this database belongs to the cluster. `listening` is the client socket."""
     peers = discovery.read_peer_list(settings)
     if MemberFolder(settings).roster.exists():
         return
-    gc.enable()  # it is off for a quick start, but this wait has no limit
+    gc.enable()  # it was disabled for start-up speed, but this wait is unbounded
     with closing(await asyncio.to_thread(open_app, settings, face="cli", create=True)) as app:
         async with serve_in_background(_refuse_client, listening.dup(), tls.ssl_context(settings)):
             await _FormingNode(app.context, peers).run()
@@ -58,7 +58,7 @@ class _FormingNode:
                 address = await asyncio.to_thread(addresses.resolve_listen_address, self._ctx.settings, own.host)
                 async with serve_in_background(self._answer_peer, server.listen(address, own.port), secure):
                     token = await self._wait_for_decision()
-                # The port is closed meanwhile: a node halfway through a join must not report that it has no cluster.
+                # The port is closed during the join, so that a half-joined node cannot report that it has no cluster.
                 await forming.enter_cluster(self._ctx, self._peers, token)
                 logger.info("%s has %s the cluster", own.node, "founded" if token is None else "joined")
             except CortexError as error:
@@ -69,7 +69,7 @@ class _FormingNode:
         while True:
             survey = await forming.survey_peers(self._peers)
             if self._folder.roster.exists():
-                raise Conflict("a command has made this file a member")
+                raise Conflict("another command has already joined this database to a cluster")
             try:
                 return forming.choose_issuer(self._peers, self._id, survey)
             except CortexError as error:
@@ -77,12 +77,12 @@ class _FormingNode:
             await asyncio.sleep(SURVEY_SECONDS)
 
     def _make_interim_tls(self) -> ssl.SSLContext:
-        """A context with a certificate that nobody trusts. Joining replaces it."""
+        """Create a TLS context with a temporary, untrusted certificate. Joining replaces it."""
         own = self._peers.own
         entry = RosterEntry(id=self._id, node=own.node, host=own.host, port=own.port, etcd_port=own.port + 1)
         with self._folder.try_lock() as locked:
             if not locked or self._folder.roster.exists():
-                raise Conflict("another process is changing this file's membership", "start the node again")
+                raise Conflict("another process is changing this database's cluster membership", "start the node again")
             self._folder.write_certificates(certificates.make_authority("forming", None), entry)
             return self._folder.make_ssl_context(server=True)
 
@@ -107,6 +107,6 @@ class _FormingNode:
 
 
 async def _refuse_client(scope: Scope, receive: Receive, send: Send) -> None:
-    waiting = Unavailable("this node is waiting to join its cluster", "its log says what it waits for", 1_000)
+    waiting = Unavailable("this node is waiting to join its cluster", "see its log for the reason", 1_000)
     response = JSONResponse({"status": "ok"}) if scope["path"] == "/health/live" else problems.response(scope, waiting)
     await response(scope, receive, send)

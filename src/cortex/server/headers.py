@@ -1,4 +1,4 @@
-"""What the headers of a request say of the client that sent it."""
+"""The request headers in which a client describes itself."""
 
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
@@ -7,27 +7,27 @@ from typing import Any
 
 from cortex.base import limits
 
-# The project that a client works in, and what it calls itself; both percent-encoded.
+# The client's current project and agent name, both percent-encoded.
 PROJECT = "cortex-project"
 AGENT = "cortex-agent"
-# The folder that a client works in. Only whoever owns the file may have it looked into.
+# The client's working folder. It is used only if the caller is the database's owner.
 FOLDER = "cortex-folder"
-# The project names that the client's folder had before: percent-encoded, separated by commas.
+# The former project names of the client's folder, percent-encoded and comma-separated.
 FORMER_PROJECTS = "cortex-former-projects"
-# Sent by an MCP server that calls a node over REST: whatever its API key, the caller is no person.
+# Sent by an MCP server that calls over REST. It marks the caller as a model, regardless of its API key.
 FOR_MODEL = "cortex-for-model"
 
-# What a proxy adds: whoever asks through one is not on this machine, though the connection is.
+# Proxies add these headers. A proxied request is not local, even if the connection is.
 _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}
 
 
 def headers_of(raw: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
-    """ASGI's headers by name. Of a header that came twice the last counts."""
+    """Convert ASGI headers to a dict. If a header is repeated, the last value wins."""
     return {name.decode("latin-1"): value.decode("latin-1") for name, value in raw}
 
 
 def is_local(scope: Mapping[str, Any], headers: Mapping[str, str]) -> bool:
-    """Whether a request comes from this machine, and through no proxy that says so."""
+    """Check whether a request comes from this machine and has no proxy headers."""
     client = scope.get("client")
     return client is not None and _is_loopback(client[0]) and not _FORWARDED & headers.keys()
 

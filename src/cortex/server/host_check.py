@@ -1,4 +1,4 @@
-"""What holds for every request to a node, whichever part answers: its address, its length, and whose web page asks."""
+"""Checks that apply to every request: its Host and Origin, its URL length and its headers."""
 
 import re
 from functools import lru_cache
@@ -14,20 +14,20 @@ from cortex.settings import Settings
 
 HTTP_URL_CHARS_MAX = 16 << 10
 
-# Headers that decide something: given twice, two readers might take different ones for the true one.
+# These headers must not repeat, because two components might each trust a different value.
 _ONCE = frozenset({b"host", b"origin", b"authorization", b"content-type", b"content-length", b"idempotency-key"})
 
 _HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([A-Za-z0-9._-]+))(?::[0-9]{1,5})?")
 
 
 class HostCheck:
-    """Round the parts of a node. No web page reaches it by another name, or from another origin, unless that is set."""
+    """Middleware that refuses unknown host names and cross-origin requests, unless the settings allow them."""
 
     def __init__(self, site: ASGIApp, settings: Settings) -> None:
         self._site = site
         self._names = {"localhost", settings.serve_host.lower(), *(name.lower() for name in settings.serve_names)}
         self._origins = {origin.lower() for origin in settings.serve_origins}
-        # The same few names come again and again.
+        # Cached, because the same few host names recur.
         self._known = lru_cache(limits.HOSTS_MAX)(self._is_known)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -44,30 +44,35 @@ class HostCheck:
         if origin is None or scope["type"] != "http" or origin.decode("latin-1").lower() not in self._origins:
             await self._site(scope, receive, send)
         elif scope["method"] == "OPTIONS" and b"access-control-request-method" in headers:
-            await _preflight(headers, send)
+            await _answer_preflight(headers, send)
         else:
-            await self._site(scope, receive, _shared(send, origin))
+            await self._site(scope, receive, _add_cors_headers(send, origin))
 
     def _check(self, scope: Scope, headers: dict[bytes, bytes]) -> None:
         if len(headers) != len(scope["headers"]) or len(headers) > limits.HTTP_HEADERS_MAX:
             _check_headers(scope["headers"])
         if len(scope["raw_path"]) + len(scope["query_string"]) > HTTP_URL_CHARS_MAX:
-            raise HttpError("the URL is too long", f"at most {HTTP_URL_CHARS_MAX} characters are read", status=414)
+            raise HttpError("the URL is too long", f"the limit is {HTTP_URL_CHARS_MAX} characters", status=414)
         host = headers.get(b"host", b"")
         if not host:
-            raise Invalid("there is no Host header", "send the name or address of the node in it")
+            raise Invalid("the Host header is missing", "send the server's name or address in it")
         if not self._known(host):
             raise HttpError(
-                f"this node is not {ascii(host[:80])[1:]}",
-                "use its address, or set serve.names to its names",
+                f"unknown Host {ascii(host[:80])[1:]}",
+                "use the server's IP address, or add this name to serve.names",
                 status=421,
             )
         origin = headers.get(b"origin")
-        if origin is not None and not self._may_ask(origin.decode("latin-1").lower(), host.decode("latin-1").lower()):
-            raise Forbidden(f"pages of {ascii(origin[:80])[1:]} may not ask this node", "serve.origins lists who may")
+        if origin is not None and not self._is_origin_allowed(
+            origin.decode("latin-1").lower(), host.decode("latin-1").lower()
+        ):
+            raise Forbidden(
+                f"requests from the origin {ascii(origin[:80])[1:]} are not allowed",
+                "add it to serve.origins to allow them",
+            )
 
     def _is_known(self, host: bytes) -> bool:
-        """Whether this is a name of the node. Addresses always are: no web page has one that is not its own."""
+        """Check whether the Host names this server. IP addresses always pass, since DNS rebinding needs a name."""
         parts = _HOST.fullmatch(host.decode("latin-1"))
         if parts is None:
             return False
@@ -80,8 +85,8 @@ class HostCheck:
             return False
         return True
 
-    def _may_ask(self, origin: str, host: str) -> bool:
-        """Whether a page of `origin` may: one of the node's own, or one that is listed."""
+    def _is_origin_allowed(self, origin: str, host: str) -> bool:
+        """Check whether the origin is this server itself or is listed in serve.origins."""
         scheme, _, place = origin.partition("://")
         port = {"http": ":80", "https": ":443"}.get(scheme, "")
         return origin in self._origins or place.removesuffix(port) == host.removesuffix(port)
@@ -91,7 +96,7 @@ def _check_headers(headers: list[tuple[bytes, bytes]]) -> None:
     seen: set[bytes] = set()
     for name, _ in headers:
         if name in seen and name in _ONCE:
-            raise Invalid(f"the header {name.decode()} came twice", "send it once")
+            raise Invalid(f"duplicate {name.decode()} header", "send it once")
         seen.add(name)
     if len(headers) > limits.HTTP_HEADERS_MAX:
         raise HttpError(
@@ -106,8 +111,8 @@ async def _refuse(scope: Scope, receive: Receive, send: Send, error: Invalid | F
     await problems.response(scope, error)(scope, receive, send)
 
 
-async def _preflight(headers: dict[bytes, bytes], send: Send) -> None:
-    """What a browser asks before it lets a listed page send its request."""
+async def _answer_preflight(headers: dict[bytes, bytes], send: Send) -> None:
+    """Answer the CORS preflight request of an allowed origin."""
     allowed = [
         (b"access-control-allow-origin", headers[b"origin"]),
         (b"access-control-allow-methods", b"GET, HEAD, POST, PATCH, DELETE"),
@@ -119,13 +124,13 @@ async def _preflight(headers: dict[bytes, bytes], send: Send) -> None:
     await send({"type": "http.response.body"})
 
 
-def _shared(send: Send, origin: bytes) -> Send:
-    """The same, with what lets a page of `origin` read the answer."""
+def _add_cors_headers(send: Send, origin: bytes) -> Send:
+    """Wrap `send` to add the headers that let a page from `origin` read the response."""
     more = [(b"access-control-allow-origin", origin), (b"access-control-expose-headers", b"*"), (b"vary", b"origin")]
 
-    async def sending(message: Message) -> None:
+    async def send_with_cors(message: Message) -> None:
         if message["type"] == "http.response.start":
             message = {**message, "headers": [*message.get("headers", ()), *more]}
         await send(message)
 
-    return sending
+    return send_with_cors

@@ -1,4 +1,4 @@
-"""uvicorn's connections, with bounds on what a client may send and on how long it may let others wait."""
+"""uvicorn's HTTP/1.1 connections, with limits on header size and on slow clients."""
 
 import asyncio
 from typing import Any
@@ -12,10 +12,10 @@ from cortex.server import problems
 from cortex.server.request_info import request_info
 
 HTTP_HEAD_BYTES_MAX = 64 << 10
-# For how long a client that asks for nothing keeps its place while all are taken.
+# The time after which an idle client is disconnected while the server is at its connection limit.
 HTTP_QUIET_SECONDS = 2
 
-# In a request's scope: the task that only reads for it. With this message it is cancelled when the client left.
+# The scope key for the task of a read-only request. If the client disconnects, the task is cancelled with LEFT.
 READING = "cortex.reading"
 LEFT = "the client left"
 
@@ -25,25 +25,25 @@ _TOO_LARGE = b"HTTP/1.1 431 Request Header Fields Too Large\r\ncontent-length: 0
 
 
 class Connection(HttpToolsProtocol):
-    """One client. What it owes is looked at from time to time (`overdue`), so that a request costs nothing more."""
+    """A client connection. Timeouts are polled through `is_overdue`, so they add no cost per request."""
 
-    # Bytes of a head that is not whole yet, and all that came.
+    # The bytes received of an incomplete request head, and in total.
     _head = 0
     _received = 0
-    # What the client owed when it was last looked at, and since when.
-    _owed: tuple[str, int] | None = None
+    # What the server was waiting for at the last check, and since when.
+    _awaited: tuple[str, int] | None = None
     _since = 0.0
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(CoalescingTransport(transport, self.loop))  # type: ignore[arg-type]
-        most = self.limit_concurrency
-        # uvicorn would answer in plain text.
+        limit = self.limit_concurrency
+        # Enforce the limit here, because uvicorn would refuse with plain text instead of a problem response.
         self.limit_concurrency = None
-        if most is not None and len(self.connections) > most:
-            self.app = _busy(self.app)
+        if limit is not None and len(self.connections) > limit:
+            self.app = _make_overloaded_app(self.app)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """End what was done for this client alone: what a part put into the scope as READING is cancelled."""
+        """Cancel the read-only task, if any, that is registered in the scope under READING."""
         super().connection_lost(exc)
         if self.cycle is not None and not self.cycle.response_complete:
             reading: asyncio.Task[Any] | None = self.cycle.scope.get(READING)  # type: ignore[assignment]
@@ -51,7 +51,7 @@ class Connection(HttpToolsProtocol):
                 reading.cancel(LEFT)
 
     def data_received(self, data: bytes) -> None:
-        """Take what came. A head that does not end, or has too many lines, is refused while it comes."""
+        """Parse incoming data, and refuse a request head as soon as it is too long or has too many headers."""
         super().data_received(data)
         self._received += len(data)
         if self.scope is None or "method" not in self.scope:
@@ -60,31 +60,31 @@ class Connection(HttpToolsProtocol):
                 self._refuse()
         else:
             self._head = 0
-            # Also those that follow a body in parts.
+            # This also covers the trailers of a chunked body.
             if len(self.headers) > 2 * limits.HTTP_HEADERS_MAX:
                 self._refuse()
 
     def overdue(self, now: float, *, crowded: bool) -> bool:
-        """Whether the client has let others wait for too long: for its request, or by not taking the answer.
+        """Check whether the client is too slow to send its request or to read the response.
 
-        Where it is `crowded`, clients that ask for nothing take the place of others: they are soon let go.
+        If the server is `crowded`, idle clients time out sooner to make room for others.
         """
-        owed = self._owes()
-        if owed != self._owed:
-            self._owed, self._since = owed, now
-        if owed is None or (owed[0] == _NOTHING and not crowded):
+        awaited = self._get_wait_state()
+        if awaited != self._awaited:
+            self._awaited, self._since = awaited, now
+        if awaited is None or (awaited[0] == _NOTHING and not crowded):
             return False
-        quiet = crowded and owed[0] in {_NOTHING, _HEAD}
+        quiet = crowded and awaited[0] in {_NOTHING, _HEAD}
         return now - self._since > (HTTP_QUIET_SECONDS if quiet else limits.HTTP_CLIENT_SECONDS)
 
-    def _owes(self) -> tuple[str, int] | None:
-        """What is waited for, and how much of it there is; None while the client waits."""
+    def _get_wait_state(self) -> tuple[str, int] | None:
+        """Return what the server is waiting for and a progress marker, or None if the client is the one waiting."""
         if size := self.transport.get_write_buffer_size():
             return "to take the answer", size
         if self.scope is None or "method" not in self.scope:
             return _HEAD, 0
         if self.cycle is not None and self.cycle.more_body:
-            # At some pace: a long body on a slow line is no fault.
+            # Require only a minimum rate, so that a large body on a slow link does not time out.
             return "a body", self._received // limits.HTTP_PACE_BYTES
         if self.cycle is None or self.cycle.response_complete:
             return _NOTHING, self._received
@@ -97,41 +97,40 @@ class Connection(HttpToolsProtocol):
 
 
 class CoalescingTransport:
-    """A transport that sends the head of an answer with its body: one packet, and one call of the system."""
+    """A transport that sends a response's head together with its body, in one packet and one system call."""
 
-    def __init__(self, own: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
-        self._own = own
+    def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
+        self._transport = transport
         self._loop = loop
         self._head = b""
-        self.is_closing = own.is_closing
+        self.is_closing = transport.is_closing
 
     def write(self, data: bytes) -> None:
-        """Send, or keep a head until the body comes, or until the loop's next round."""
+        """Send data. A response head is held until its body arrives or the next loop iteration."""
         if self._head:
             head, self._head = self._head, b""
-            self._own.writelines((head, data))
+            self._transport.writelines((head, data))
         elif data.endswith(b"\r\n\r\n") and data.startswith(b"HTTP/"):
             self._head = data
             self._loop.call_soon(self._flush)
         else:
-            self._own.write(data)
+            self._transport.write(data)
 
     def close(self) -> None:
-        """Send what was kept, and end the connection."""
         self._flush()
-        self._own.close()
+        self._transport.close()
 
     def _flush(self) -> None:
         if self._head:
             head, self._head = self._head, b""
-            self._own.write(head)
+            self._transport.write(head)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._own, name)
+        return getattr(self._transport, name)
 
 
-def _busy(site: Any) -> Any:
-    """What answers a connection that is one too many: nothing but `/health`, which says that the node is full."""
+def _make_overloaded_app(site: Any) -> Any:
+    """Wrap the app for a connection over the limit: `/health` still works, and everything else gets 503."""
 
     async def answer(scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "http" and scope["path"].startswith("/health"):
@@ -140,7 +139,7 @@ def _busy(site: Any) -> Any:
         full = Unavailable("too many clients are connected", "try again", retry_after_ms=1_000)
         refusal = problems.response(scope, full)
         refusal.headers["connection"] = "close"
-        # Nothing that observes requests stands round this: what a full node refuses is its fault all the same.
+        # This bypasses the observing middleware, so count the 503 here.
         metrics.REQUESTS.labels("none", request_info(scope).method, "503").inc()
         await refusal(scope, receive, send)
 

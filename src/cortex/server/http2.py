@@ -1,4 +1,4 @@
-"""granian instead of uvicorn, for clients that speak HTTP/2; those of HTTP/1.1 and WebSockets are answered as well."""
+"""Serving with granian instead of uvicorn, which adds HTTP/2 to HTTP/1.1 and WebSockets."""
 
 import asyncio
 import importlib
@@ -22,8 +22,8 @@ async def serve(
     ready: Callable[[], None],
     ending: Callable[[], Awaitable[None]],
 ) -> None:
-    """As `server.serve`. Raises Unavailable where granian is not installed."""
-    server = _server(site, settings, listening)
+    """Serve like `server.serve`. Raises Unavailable if granian is not installed."""
+    server = _create_server(site, settings, listening)
     stopping = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
@@ -35,11 +35,11 @@ async def serve(
     server.stop()
     await asyncio.wait({serving}, timeout=limits.HTTP_STOP_SECONDS)
     if serving.done():
-        serving.result()  # where it ended by itself, that says why
+        serving.result()  # raises if the server failed
 
 
-def _server(site: ASGIApp, settings: Settings, listening: socket.socket) -> Any:
-    """A server of granian's on a socket of ours."""
+def _create_server(site: ASGIApp, settings: Settings, listening: socket.socket) -> Any:
+    """Create a granian server on an existing socket."""
     try:
         embed = importlib.import_module("granian.server.embed")
         constants, net = importlib.import_module("granian.constants"), importlib.import_module("granian.net")
@@ -58,10 +58,10 @@ def _server(site: ASGIApp, settings: Settings, listening: socket.socket) -> Any:
         ssl_key=settings.serve_tls_key,
     )
 
-    def ours() -> None:
-        """Instead of binding the address itself, which would be too late for a port that the system chose."""
+    def use_existing_socket() -> None:
+        """Replace granian's own bind, since the port may have been chosen by the OS and is already bound."""
         server._ssp = None  # noqa: SLF001 - there is no other way to hand over a socket
         server._shd = net.SocketHolder(os.dup(listening.fileno()), False, limits.HTTP_BACKLOG)  # noqa: SLF001, FBT003
 
-    server._init_shared_socket = ours  # noqa: SLF001
+    server._init_shared_socket = use_existing_socket  # noqa: SLF001
     return server

@@ -31,7 +31,7 @@ from cortex.server.http1 import Connection
 CONNECTIONS_MAX = 100
 JOIN_BYTES_MAX = 8 << 10
 STOP_SECONDS = 2
-# The command that has just written the membership may still hold its lock.
+# Wait this long for the lock, which the command that just wrote the membership may still hold.
 LOCK_SECONDS = 2
 
 _MEMBER_ID = "cortex.member_id"
@@ -40,14 +40,16 @@ _CHUNK_BYTES = 1 << 20
 
 @asynccontextmanager
 async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
-    """Run the member of the application's file, and give the application the member's context.
+    """Run the database's cluster member, and switch the application to the member's context.
 
-    The event is set when the member has left its cluster.
+    The yielded event is set when the member has left its cluster.
     """
     folder = MemberFolder(app.context.settings)
     async with AsyncExitStack() as stack:
         if not stack.enter_context(folder.try_lock(LOCK_SECONDS)):
-            raise Conflict("another process runs the member of this file", "one `cortex serve` per member is enough")
+            raise Conflict(
+                "another process is already running this cluster member", "run only one `cortex serve` per member"
+            )
         if await app.context.database.read(tables.read_cluster_id) != folder.read_roster().cluster:
             raise Unavailable(f"the database does not belong to the membership in {folder.path}", REPAIR_HINT)
         for unfinished in folder.path.glob("snapshot-*"):
@@ -59,7 +61,10 @@ async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
         try:
             listening = stack.enter_context(server.listen(member.listen_address, peers.own.port))
         except Unavailable as error:
-            hint = f"members expect {peers.own.node} there: free it, or see 'A port is taken' in docs/runbook.md"
+            hint = (
+                f"other members expect {peers.own.node} on that port: free it, or see 'A port is taken' in "
+                "docs/runbook.md"
+            )
             raise Unavailable(error.message, hint) from None
         await member.start()
         app.context = member.context
@@ -74,7 +79,7 @@ async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
 async def serve_in_background(
     site: ASGIApp, listening: socket.socket, tls: ssl.SSLContext | None
 ) -> AsyncIterator[None]:
-    """Answer on a socket until the block ends, and then close it."""
+    """Serve on a socket until the context exits, and then close it."""
     port = _MemberServer(site, tls)
     with listening:
         serving = asyncio.create_task(port.serve([listening]))
@@ -86,7 +91,7 @@ async def serve_in_background(
 
 
 class _MemberConnection(Connection):
-    """Passes on whose certificate the client showed. The handshake has checked it against the authority."""
+    """A connection that exposes the member ID from the client's certificate, which the handshake has verified."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -94,7 +99,7 @@ class _MemberConnection(Connection):
         self.app_state = {_MEMBER_ID: certificates.identify_certificate(certificate) if certificate else None}
 
     def shutdown(self) -> None:
-        """Drop an idle connection: closing TLS politely would wait for a peer that does not read."""
+        """Abort an idle connection, because a clean TLS shutdown would wait for a peer that is not reading."""
         if self.cycle is None or self.cycle.response_complete:
             self.transport.abort()
         else:
@@ -148,7 +153,7 @@ class _MemberSite:
         if topic in JOIN_TOPICS:
             body = await read_body(request.stream(), JOIN_BYTES_MAX, "the request")
             return await self._routes.answer_joiner(topic, body)
-        # Checked for each request, so that a removal also ends connections that are open.
+        # Authenticate every request, so that removing a member also affects its open connections.
         caller = peers.authenticate(request.scope["state"][_MEMBER_ID])
         if peers.own.removed and caller != peers.own:
             raise Unavailable(f"{peers.own.node} was removed from the cluster")

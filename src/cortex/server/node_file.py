@@ -1,7 +1,7 @@
-"""Where the node of a file is reached, told to whoever owns the file, by a file beside it.
+"""The `.node` file next to a database, which tells the database's owner how to reach its running server.
 
-The node holds that file locked for as long as it runs: what a process left behind that was killed leads nobody to
-whoever listens on its port now.
+The server keeps the file locked while it runs. An unlocked file left by a killed server is ignored, so clients never
+contact another process that has since taken the port.
 """
 
 import hashlib
@@ -19,7 +19,7 @@ from cortex.base.system import file_lock
 from cortex.base.version import __version__
 from cortex.settings import Settings
 
-WHEREABOUTS_BYTES_MAX = 4 << 10
+NODE_FILE_BYTES_MAX = 4 << 10
 
 _SUFFIX = ".node"
 _ATTEMPTS = 20
@@ -27,9 +27,10 @@ _PAUSE_SECONDS = 0.01
 
 
 class NodeAddress(Struct, frozen=True):
-    """The URL of a node and the secret that lets the owner in, until the node ends.
+    """A server's URL and the secret that authenticates the owner until the server stops.
 
-    `behaviour` is its `digest_behaviour`; empty for a node without REST, which takes no commands.
+    `behaviour` is the server's `digest_behaviour`. It is empty if the server has no REST API and so cannot run
+    commands.
     """
 
     url: str
@@ -38,22 +39,22 @@ class NodeAddress(Struct, frozen=True):
 
 
 def digest_behaviour(settings: Settings) -> str:
-    """A digest of the version and of the settings that decide what a search finds and what a store accepts."""
+    """Hash the version and the settings that affect search results and which facts can be stored."""
     embedder = (settings.embedder_kind, settings.embedder_local_model, settings.embedder_url, settings.embedder_model)
     deciding = (__version__, embedder, settings.search_fusion, settings.store_personal)
     return hashlib.sha256(msgspec.json.encode(deciding)).hexdigest()
 
 
 def local_url(url: str) -> str:
-    """The URL of a node for processes of the same machine; one that listens everywhere is named by no address."""
+    """Replace a wildcard listen address in the URL with loopback."""
     return url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:")
 
 
 @contextmanager
-def publish(database: Path, there: NodeAddress) -> Iterator[bool]:
-    """Say where the node of `database` is, for as long as the block runs.
+def publish(database: Path, address: NodeAddress) -> Iterator[bool]:
+    """Publish the server's address for `database` until the context exits.
 
-    False where another node has said so already, or the folder cannot be written to: then nobody is told.
+    Yields False, publishing nothing, if another server already holds the file or the folder is not writable.
     """
     path = database.with_name(database.name + _SUFFIX)
     for _ in range(_ATTEMPTS):
@@ -62,11 +63,11 @@ def publish(database: Path, there: NodeAddress) -> Iterator[bool]:
         except OSError:
             break
         try:
-            with file_lock.try_lock(handle) as mine:
-                if mine and _is(handle, path):
+            with file_lock.try_lock(handle) as acquired:
+                if acquired and _is_same_file(handle, path):
                     os.fchmod(handle, 0o600)
                     os.ftruncate(handle, 0)
-                    os.write(handle, msgspec.json.encode(there))
+                    os.write(handle, msgspec.json.encode(address))
                     try:
                         yield True
                     finally:
@@ -75,12 +76,12 @@ def publish(database: Path, there: NodeAddress) -> Iterator[bool]:
                     return
         finally:
             os.close(handle)
-        time.sleep(_PAUSE_SECONDS)  # somebody looked whether it is locked
+        time.sleep(_PAUSE_SECONDS)  # another process may be briefly testing the lock
     yield False
 
 
 def find_node(database: Path) -> NodeAddress | None:
-    """Where a node serves `database` now; None where none does, or nobody but the owner could have said so."""
+    """Return the address of the server for `database`, or None if none runs or the file is not private to this user."""
     path = database.with_name(database.name + _SUFFIX)
     try:
         handle = os.open(path, os.O_RDWR | getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_NONBLOCK", 0))
@@ -89,11 +90,11 @@ def find_node(database: Path) -> NodeAddress | None:
     try:
         if not _is_private(os.fstat(handle)):
             return None
-        with file_lock.try_lock(handle) as mine:
-            if mine:
-                return None  # whoever wrote it is gone
+        with file_lock.try_lock(handle) as acquired:
+            if acquired:
+                return None  # the server that wrote it has exited
         os.lseek(handle, 0, os.SEEK_SET)
-        return msgspec.json.decode(os.read(handle, WHEREABOUTS_BYTES_MAX), type=NodeAddress)
+        return msgspec.json.decode(os.read(handle, NODE_FILE_BYTES_MAX), type=NodeAddress)
     except (OSError, msgspec.DecodeError):
         return None
     finally:
@@ -101,9 +102,9 @@ def find_node(database: Path) -> NodeAddress | None:
 
 
 def find_port_record(url: str) -> Path | None:
-    """Where a cluster's member publishes itself by port, for `publish` and `find_node`; None without a private place.
+    """Return the per-port path at which a cluster member publishes its address, or None without a private folder.
 
-    It lets the user who runs a member read its status by `--url` alone, before any API key exists.
+    This lets the user who runs a member read its status with `--url` alone, before any API key exists.
     """
     import tempfile  # slow to import, and most commands load this module
 
@@ -120,15 +121,15 @@ def find_port_record(url: str) -> Path | None:
     return folder / name if private else None
 
 
-def _is(handle: int, path: Path) -> bool:
-    """Whether an open file still has its name: another node may have ended and removed it."""
+def _is_same_file(handle: int, path: Path) -> bool:
+    """Check whether `path` still refers to the open file. An exiting server may have deleted it."""
     try:
         return os.path.samestat(os.fstat(handle), path.stat())
     except OSError:
         return False
 
 
-def _is_private(found: os.stat_result) -> bool:
+def _is_private(status: os.stat_result) -> bool:
     if os.name != "posix":
-        return stat.S_ISREG(found.st_mode)
-    return stat.S_ISREG(found.st_mode) and found.st_uid == os.geteuid() and not found.st_mode & 0o077
+        return stat.S_ISREG(status.st_mode)
+    return stat.S_ISREG(status.st_mode) and status.st_uid == os.geteuid() and not status.st_mode & 0o077

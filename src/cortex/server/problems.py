@@ -9,7 +9,7 @@ from cortex.server.request_info import request_info
 
 MEDIA_TYPE = "application/problem+json"
 
-# By kind of error; a finer kind that is not listed goes by the kind that it refines.
+# The HTTP status for each error kind. A kind that is not listed uses the status of its parent kind.
 STATUSES = {
     "invalid": 400,
     "unauthenticated": 401,
@@ -25,7 +25,7 @@ STATUSES = {
 
 
 class HttpError(Invalid):
-    """What HTTP itself refuses, before an operation is looked for. The status says more than the kind."""
+    """An HTTP-level rejection that happens before an operation is chosen, with its own status code."""
 
     def __init__(self, message: str, hint: str = "", *, status: int = 400, **headers: str) -> None:
         super().__init__(message, hint)
@@ -34,20 +34,18 @@ class HttpError(Invalid):
 
 
 class CorruptUpload(Corrupt):
-    """A file that came with the request does not hold what it should, which is no fault of the node."""
+    """An uploaded file is damaged. This is the client's error, not the server's."""
 
     status = 422
 
 
 def status_of(error: CortexError) -> int:
-    """The HTTP status of an error."""
     if isinstance(error, HttpError | CorruptUpload):
         return error.status
     return by_kind(STATUSES, type(error))
 
 
-def body_of(error: CortexError, status: int | None = None) -> bytes:
-    """The problem as JSON."""
+def encode_problem(error: CortexError, status: int | None = None) -> bytes:
     problem: dict[str, object] = {
         "type": f"urn:cortex:error:{error.kind}",
         "title": error.kind.replace("_", " "),
@@ -62,22 +60,22 @@ def body_of(error: CortexError, status: int | None = None) -> bytes:
 
 
 def advice_headers(error: CortexError) -> dict[str, str]:
-    """The headers that say what to do about an error."""
+    """Return the headers that tell the client how to react to an error."""
     headers = {}
     if isinstance(error, Unauthenticated):
         headers["www-authenticate"] = 'Bearer realm="cortex"'
     if error.retry_after_ms is not None:
         headers["retry-after"] = str(-(-error.retry_after_ms // 1_000))
     if isinstance(error, TooLarge):
-        # Nobody reads the rest of what is too large.
+        # Close the connection, because the rest of the oversized body will not be read.
         headers["connection"] = "close"
     return headers
 
 
 def response(scope: Scope, error: CortexError, status: int | None = None) -> Response:
-    """The answer to a request that failed, and a note of it. `status` is another one than usual."""
+    """Build the error response, and record the error kind for the log. `status` overrides the usual one."""
     request_info(scope).error = error.kind
     headers = {"cache-control": "no-store", "x-content-type-options": "nosniff", **advice_headers(error)}
     if isinstance(error, HttpError):
         headers |= {name.replace("_", "-"): value for name, value in error.headers.items()}
-    return Response(body_of(error, status), status or status_of(error), headers, MEDIA_TYPE)
+    return Response(encode_problem(error, status), status or status_of(error), headers, MEDIA_TYPE)

@@ -1,7 +1,7 @@
-"""What is known of a request, written down by whoever answers it, for the log, the metrics and the traces.
+"""Per-request details that handlers record for the log, metrics and traces.
 
-Each part of a node may add to `noted(scope)`: the route it matched (as a template, never the path), the key that the
-request was admitted by, and the kind of the error that was answered.
+Any component may set the matched route (as a template, never the actual path), the ID of the API key, and the kind of
+error returned.
 """
 
 import itertools
@@ -16,16 +16,16 @@ REQUEST_ID_CHARS_MAX = 128
 _SANE_ID = re.compile(rb"[A-Za-z0-9._:/+=@-]{1,%d}" % REQUEST_ID_CHARS_MAX)
 _METHODS = {"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
-# What servers write where a client went away before its answer: no status of HTTP, and no fault of the node.
+# The conventional, non-standard status for a client that disconnected before the response. It is not a server error.
 CLIENT_LEFT = 499
 
-# Ids are unique without asking the system for random bytes each time.
+# A per-process prefix and a counter make IDs unique without a system call per request.
 _process = os.urandom(6).hex()
 _numbers = itertools.count(1)
 
 
 class RequestInfo:
-    """What is known of one request."""
+    """The details of one request."""
 
     __slots__ = ("bytes", "error", "id", "key", "method", "route", "seconds", "status", "trace")
 
@@ -36,27 +36,27 @@ class RequestInfo:
         self.key: str | None = None
         self.error: str | None = None
         self.trace: str | None = None
-        # A request that ends without an answer failed.
+        # A request that ends without a response counts as failed.
         self.status = 500
         self.bytes = 0
         self.seconds = 0.0
 
 
-# The request that this task answers; what it logs bears the id.
+# The request that the current task is handling. Its ID is added to every log record.
 CURRENT: ContextVar[RequestInfo | None] = ContextVar("cortex_request", default=None)
 
 
 def request_info(scope: MutableMapping[str, Any]) -> RequestInfo:
-    """What is known of the request of `scope`, to be added to."""
-    found = scope.get("cortex")
-    if found is None:
-        found = scope["cortex"] = RequestInfo(_id_of(scope), scope.get("method", "GET"))
-    assert isinstance(found, RequestInfo), "nobody else writes there"
-    return found
+    """Return the mutable RequestInfo of `scope`, creating it on first use."""
+    info = scope.get("cortex")
+    if info is None:
+        info = scope["cortex"] = RequestInfo(_choose_request_id(scope), scope.get("method", "GET"))
+    assert isinstance(info, RequestInfo), "only this function sets the scope's `cortex` key"
+    return info
 
 
-def _id_of(scope: MutableMapping[str, Any]) -> str:
-    """The id that the client gave, where it is one that can stand in a log; else a new one."""
+def _choose_request_id(scope: MutableMapping[str, Any]) -> str:
+    """Return the client's X-Request-Id if it is safe to log, and otherwise a new ID."""
     for name, value in scope["headers"]:
         if name == b"x-request-id" and _SANE_ID.fullmatch(value):
             return str(value, "ascii")

@@ -1,4 +1,4 @@
-"""The one ASGI application of a node: leads each request to the part that answers its path."""
+"""The top-level ASGI routers, which dispatch requests by path or by port."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -9,32 +9,34 @@ from cortex.server.request_info import request_info
 
 
 class PathRouter:
-    """Parts by the first segment of the paths they answer; the part under "" takes every other.
+    """A router by first path segment. The app under "" handles all other paths.
 
-    `talking` is the one of them that holds WebSockets: the others speak of requests alone.
+    `talking` is the only app that accepts WebSockets.
     """
 
     def __init__(self, parts: Mapping[str, ASGIApp], talking: ASGIApp | None = None) -> None:
-        assert "" in parts, "some part answers what no other does"
+        assert "" in parts, "a default app is required"
         self._parts = parts
         self._talking = talking
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         if scope["type"] == "lifespan":
-            await _lifespan(receive, send)
+            await _acknowledge_lifespan(receive, send)
             return
         first = scope["path"][1:].partition("/")[0]
         if first in self._parts:
             request_info(scope).route = f"/{first}"
         part: Any = self._parts.get(first) or self._parts[""]
         if scope["type"] == "websocket" and part is not self._talking:
-            await send({"type": "websocket.close", "code": 1008, "reason": "there is nothing to connect to"})
+            await send(
+                {"type": "websocket.close", "code": 1008, "reason": "this path does not accept WebSocket connections"}
+            )
             return
         await part(scope, receive, send)
 
 
 class PortRouter:
-    """Leads requests that came in on `port` to `site`, and all others to `default`."""
+    """A router that sends requests on `port` to `site`, and all others to `default`."""
 
     def __init__(self, port: int, site: ASGIApp, default: ASGIApp) -> None:
         self._port = port
@@ -46,8 +48,8 @@ class PortRouter:
         await site(scope, receive, send)
 
 
-async def _lifespan(receive: Receive, send: Send) -> None:
-    """What lives as long as the server is opened and closed by whoever runs it."""
+async def _acknowledge_lifespan(receive: Receive, send: Send) -> None:
+    """Acknowledge lifespan events. The code that runs the server manages its resources."""
     while (await receive())["type"] != "lifespan.shutdown":
         await send({"type": "lifespan.startup.complete"})
     await send({"type": "lifespan.shutdown.complete"})

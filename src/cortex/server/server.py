@@ -1,4 +1,4 @@
-"""uvicorn as a node needs it: bounded, silent, and ended without losing what was acknowledged."""
+"""uvicorn, configured with limits, without its own logging, and with graceful shutdown."""
 
 import errno
 import signal
@@ -22,9 +22,9 @@ from cortex.server.http1 import Connection
 from cortex.server.websocket import Socket
 from cortex.settings import Settings
 
-# For how long a connection is kept for the next request: longer than clients keep theirs, so that they close first.
+# The keep-alive timeout. It is longer than that of clients, so that they close first.
 HTTP_IDLE_SECONDS = 75
-# Files and sockets that a node has open besides its connections.
+# The file descriptors that a server needs in addition to its connections.
 OTHER_FILES = 256
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
@@ -39,13 +39,13 @@ def listen(host: str, port: int, *, dual_stack: bool = False) -> socket.socket:
     except (OSError, OverflowError, UnicodeError) as error:
         if isinstance(error, OSError) and error.errno == errno.EADDRINUSE:
             raise Unavailable(
-                f"something else listens on {host}:{port} already", "end that, or give another port: 0 takes a free one"
+                f"cannot listen on {host}:{port}: the port is already in use",
+                "stop the process that uses it, or pass another port (0 picks a free one)",
             ) from None
-        raise Unavailable(f"{host}:{port} cannot be listened on ({error})", "give another host or port") from None
+        raise Unavailable(f"cannot listen on {host}:{port} ({error})", "pass another host or port") from None
 
 
 def url_of(listening: socket.socket, *, tls: bool) -> str:
-    """Where a socket is reached."""
     host, port = listening.getsockname()[:2]
     shown = f"[{host}]" if ":" in host else host
     return f"{'https' if tls else 'http'}://{shown}:{port}"
@@ -59,19 +59,19 @@ async def serve(
     ending: Callable[[], Awaitable[None]],
     *more: socket.socket,
 ) -> None:
-    """Answer on `listening` until SIGTERM or SIGINT; requests under way are finished. A second signal ends at once.
+    """Serve until SIGTERM or SIGINT, then finish in-flight requests. A second signal exits immediately.
 
-    `ending` is called first then: it ends what would never finish by itself, such as streams.
-    `more` sockets share the limit on connections.
+    `ending` is called first at shutdown, to close streams that would never finish. `more` sockets share the connection
+    limit.
     """
     secure = tls.ssl_context(settings)
-    _allow_files(settings.serve_connections + OTHER_FILES)
+    _raise_file_limit(settings.serve_connections + OTHER_FILES)
     config = make_config(
         site,
         secure,
         http=Connection,
         ws=Socket,
-        # Little that is sent may become very much: nothing is unpacked for strangers.
+        # Compression is off, because a small message can expand enormously.
         ws_per_message_deflate=False,
         ws_max_size=limits.MCP_LINE_BYTES_MAX,
         date_header=False,
@@ -98,13 +98,13 @@ def make_config(site: ASGIApp, secure: ssl.SSLContext | None, **options: Any) ->
 
 
 class BoundedServer(uvicorn.Server):
-    """A server that drops clients that keep it waiting."""
+    """A server that disconnects slow clients."""
 
     async def on_tick(self, counter: int) -> bool:
         if counter % 10 == 0:
             now = time.monotonic()
-            connections, most = list(self.server_state.connections), self.config.limit_concurrency
-            crowded = most is not None and len(connections) >= most
+            connections, limit = list(self.server_state.connections), self.config.limit_concurrency
+            crowded = limit is not None and len(connections) >= limit
             for connection in connections:
                 if isinstance(connection, Connection | Socket) and connection.overdue(now, crowded=crowded):
                     connection.transport.abort()
@@ -130,7 +130,7 @@ class MainServer(BoundedServer):
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Let signals end the server. Unlike uvicorn's own, it does not raise them again: what is open is closed."""
+        """Handle shutdown signals. Unlike uvicorn, do not re-raise them afterwards, so that cleanup can run."""
         if threading.current_thread() is not threading.main_thread():
             yield
             return
@@ -139,11 +139,11 @@ class MainServer(BoundedServer):
             yield
         finally:
             for number, handler in before.items():
-                # Once the server ended, the next signal ends the process, whatever it still does.
+                # After shutdown, another signal kills the process immediately.
                 signal.signal(number, signal.SIG_DFL if self.should_exit else handler)
 
     def handle_exit(self, sig: int, frame: FrameType | None) -> None:
-        """Finish requests under way; at the second signal end at once, which loses nothing that was acknowledged."""
+        """Start a graceful shutdown. A second signal exits immediately, which loses no acknowledged write."""
         if self.should_exit:
             signal.signal(sig, signal.SIG_DFL)
             signal.raise_signal(sig)
@@ -155,8 +155,8 @@ class MainServer(BoundedServer):
         await super().shutdown(sockets)
 
 
-def _allow_files(count: int) -> None:
-    """Let this process have as many files and sockets open as it may need, where the system allows it."""
+def _raise_file_limit(count: int) -> None:
+    """Raise the soft limit on open files to `count`, as far as the hard limit allows."""
     if sys.platform == "win32":
         return
     import resource

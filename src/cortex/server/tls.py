@@ -1,4 +1,4 @@
-"""The certificate that a node shows, checked before it listens."""
+"""The server's TLS certificate and key, validated before it starts listening."""
 
 import os
 import ssl
@@ -11,40 +11,41 @@ from cortex.settings import Settings
 
 
 def ssl_context(settings: Settings) -> ssl.SSLContext | None:
-    """What the node's certificate and key make; None where none are set.
+    """Build a TLS context from the configured certificate and key, or return None if neither is set.
 
-    Raises Invalid for a file that is not there or holds something else, for a key that others may read, and for a key
-    and a certificate that do not belong together.
+    Raises Invalid if a file is missing or malformed, the key is accessible to all users, or the two do not match.
     """
     certificate, key = settings.serve_tls_cert, settings.serve_tls_key
     if certificate is None and key is None:
         return None
     if certificate is None or key is None:
         lacking = "serve.tls_cert" if certificate is None else "serve.tls_key"
-        raise Invalid(f"{lacking} is not set", "TLS needs a certificate and its key: set both, or none")
+        raise Invalid(f"{lacking} is not set", "TLS needs a certificate and its key: set both or neither")
     _check_private(key)
     if stat_or_none(certificate) is None:
-        raise Invalid(f"there is no certificate {certificate}", "give the file that holds it, as PEM")
-    made = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    made.minimum_version = ssl.TLSVersion.TLSv1_2
+        raise Invalid(f"the certificate {certificate} does not exist", "specify the certificate's PEM file")
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        # Without a password OpenSSL would ask for it on the terminal.
-        made.load_cert_chain(certificate, key, password="")
+        # The empty password stops OpenSSL from prompting on the terminal.
+        context.load_cert_chain(certificate, key, password="")
     except (ssl.SSLError, OSError, ValueError) as error:
-        raise _explained(error, certificate, key) from None
-    return made
+        raise _make_load_error(error, certificate, key) from None
+    return context
 
 
 def _check_private(key: Path) -> None:
     status = stat_or_none(key)
     if status is None:
-        raise Invalid(f"there is no key {key}", "give the file that holds the certificate's private key, as PEM")
+        raise Invalid(f"the TLS key {key} does not exist", "specify the PEM file with the certificate's private key")
     if os.name != "nt" and status.st_mode & (stat.S_IROTH | stat.S_IWOTH):
-        raise Invalid(f"everybody on this machine may read the key {key}", f"run `chmod o= {key}`")
+        raise Invalid(f"the TLS key {key} is accessible to all users on this machine", f"run `chmod o= {key}`")
 
 
-def _explained(error: Exception, certificate: Path, key: Path) -> Invalid:
+def _make_load_error(error: Exception, certificate: Path, key: Path) -> Invalid:
     reason = getattr(error, "reason", None) or str(error)
     if reason == "KEY_VALUES_MISMATCH":
-        return Invalid(f"the key {key} does not belong to the certificate {certificate}", "give the right one")
-    return Invalid(f"{certificate} and {key} cannot be used ({reason})", "give PEM files, the key without a passphrase")
+        return Invalid(f"the key {key} does not belong to the certificate {certificate}", "specify the matching key")
+    return Invalid(
+        f"{certificate} and {key} cannot be used ({reason})", "use PEM files, and a key without a passphrase"
+    )

@@ -1,4 +1,4 @@
-"""uvicorn's WebSockets, whose messages take their turns with all else that arrives."""
+"""uvicorn's WebSocket connections, with incoming messages charged against the shared body budget."""
 
 from typing import Any
 
@@ -8,23 +8,23 @@ from cortex.base import limits
 from cortex.errors import Unavailable
 from cortex.server.body_budget import BodyBudget
 
-# The code by which a WebSocket is closed that may be opened again later.
+# The WebSocket close code for "Try Again Later".
 _LATER = 1013
 
 
 class Socket(WebSocketsSansIOProtocol):
-    """One client. Of a message that is not whole yet, the server knows nothing but what is counted here."""
+    """A WebSocket connection that counts the bytes of incomplete messages, which the application cannot see."""
 
-    # How much of a message had come when it was last looked at, and since when.
-    _came = 0
+    # The progress of the incoming message at the last check, and the time when it last changed.
+    _progress = 0
     _since = 0.0
 
-    def __init__(self, *given: Any, **named: Any) -> None:
-        super().__init__(*given, **named)
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
         self._arriving = BodyBudget()
 
     def data_received(self, data: bytes) -> None:
-        """Take what came; where others take the room, the connection ends."""
+        """Process incoming data, and close the connection if the budget is used up."""
         try:
             self._arriving.count(len(data))
         except Unavailable as error:
@@ -35,21 +35,21 @@ class Socket(WebSocketsSansIOProtocol):
             return
         super().data_received(data)
         if not self.frames and not self.conn.reader.buffer:
-            self._arriving.forget()  # nothing is half there, such as after a ping
+            self._arriving.forget()  # no partial message is buffered, for example after a ping
 
     def send_receive_event_to_app(self) -> None:
-        """Hand a whole message over, which is read at once."""
+        """Deliver a complete message and release its budget, since the application reads it immediately."""
         super().send_receive_event_to_app()
         self._arriving.forget()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Give back the room of what never became whole."""
+        """Release the budget of any incomplete message."""
         self._arriving.forget()
         super().connection_lost(exc)
 
     def overdue(self, now: float, *, crowded: bool) -> bool:
-        """Whether the client has kept others waiting for too long with a large message that does not go on."""
-        came = self._arriving.size // limits.HTTP_PACE_BYTES
-        if came != self._came:
-            self._came, self._since = came, now
-        return came > 0 and now - self._since > limits.HTTP_CLIENT_SECONDS
+        """Check whether a large incoming message has stalled for too long."""
+        progress = self._arriving.size // limits.HTTP_PACE_BYTES
+        if progress != self._progress:
+            self._progress, self._since = progress, now
+        return progress > 0 and now - self._since > limits.HTTP_CLIENT_SECONDS

@@ -1,8 +1,7 @@
-"""Vectors as rows of the file: storing, retiring and removing them, and the segments that pack their sign bits.
+"""Storage of vectors as database rows, and of the segments that pack their sign bits.
 
-A segment is a run of fixed records, one for each vector and in the order of their ids, each little-endian:
-id (8 bytes), revision (8), project (4), kind (4), then the sign bits in words of 8 bytes. Without NumPy, since every
-process that writes facts runs this.
+A segment is a sequence of fixed-size little-endian records in ID order: id (8 bytes), revision (8), project (4), kind
+(4), then the sign bits in 8-byte words. This module avoids NumPy because every process that writes facts imports it.
 """
 
 import hashlib
@@ -18,8 +17,8 @@ SEGMENT_VECTORS = 4_096
 PASSAGE, WINDOW = 1, 2
 RETIRED, REMOVED = 1, 2
 
-# SQL for a row of `vector` that is what was written, with the dimension as binding: others are left out, and `reindex`
-# lets them be made anew. The scale of a vector of length 1 is at most 1 / 127.
+# The SQL condition for an intact `vector` row, with the dimension as its binding. Searches skip other rows, and
+# `reindex` rebuilds them. The scale of a unit vector is at most 1 / 127.
 SOUND = "length(codes) = ? AND scale > 0 AND scale < 0.01 AND kind IN (1, 2) AND project_id BETWEEN 1 AND 2147483647"
 
 _HEAD = struct.Struct("<qqii")
@@ -28,34 +27,33 @@ _WORD_BYTES = 8
 
 
 def sign_words(dimension: int) -> int:
-    """How many words of 64 bits hold the signs of `dimension` numbers."""
+    """Return the number of 64-bit words needed for `dimension` sign bits."""
     return -(-dimension // 64)
 
 
-def record_bytes(dimension: int) -> int:
-    """The size of one record of a segment."""
+def compute_record_size(dimension: int) -> int:
     return HEAD_BYTES + _WORD_BYTES * sign_words(dimension)
 
 
 def digest(packed: bytes) -> bytes:
-    """What tells a whole segment from one that was cut or changed."""
+    """Return the checksum that detects a truncated or modified segment."""
     return hashlib.blake2b(packed, digest_size=16).digest()
 
 
 def embedder_id(tx: Tx, name: str, dimension: int) -> int:
-    """The number of an embedder in this file, made at its first vector."""
+    """Return an embedder's ID, registering it on first use."""
     tx.execute("INSERT OR IGNORE INTO embedder (name, dimension) VALUES (?, ?)", (name, dimension))
-    found = value(tx, "SELECT id FROM embedder WHERE name = ? AND dimension = ?", (name, dimension))
-    if not isinstance(found, int):
-        # The same name with other vectors: what is held cannot be compared with them.
+    existing_id = value(tx, "SELECT id FROM embedder WHERE name = ? AND dimension = ?", (name, dimension))
+    if not isinstance(existing_id, int):
+        # The same name now has another dimension, so the stored vectors are no longer comparable.
         number = value(tx, "SELECT id FROM embedder WHERE name = ?", (name,))
         forget_embedder(tx, number)
         return embedder_id(tx, name, dimension)
-    return found
+    return existing_id
 
 
 def forget_embedder(tx: Tx, number: object) -> None:
-    """Delete everything that an embedder made; what it had embedded is pending again."""
+    """Delete an embedder and its vectors, and queue their revisions for embedding again."""
     tx.execute(
         "INSERT OR IGNORE INTO pending SELECT DISTINCT kind, revision_id FROM vector WHERE embedder_id = ?", (number,)
     )
@@ -66,22 +64,22 @@ def forget_embedder(tx: Tx, number: object) -> None:
 
 
 def renew_epoch(tx: Tx) -> None:
-    """Let every index in memory load anew."""
+    """Force every in-memory index to reload."""
     tx.execute("UPDATE vector_epoch SET epoch = randomblob(8)")
     tx.execute("DELETE FROM vector_change")
 
 
 def insert(tx: Tx, embedder: int, kind: int, parts: Mapping[int, Iterable[tuple[int, int, float, bytes]]]) -> None:
-    """Store the vectors of revisions' parts, (start, end, scale, codes) each, in place of those they had."""
-    named = json.dumps(list(parts))
+    """Replace the vectors of these revisions. Each part is (start, end, scale, codes)."""
+    revision_ids = json.dumps(list(parts))
     former: list[Any] = tx.execute(
-        "SELECT id FROM vector WHERE revision_id IN (SELECT value FROM json_each(?)) AND kind = ?", (named, kind)
+        "SELECT id FROM vector WHERE revision_id IN (SELECT value FROM json_each(?)) AND kind = ?", (revision_ids, kind)
     ).fetchall()
     _remove(tx, [vector_id for (vector_id,) in former])
     revisions: list[Any] = tx.execute(
         "SELECT r.id, r.project_id, r.retired_at IS NOT NULL FROM json_each(?) AS j CROSS JOIN revision AS r"
         " ON r.id = j.value",
-        (named,),
+        (revision_ids,),
     ).fetchall()
     tx.executemany(
         "INSERT INTO vector (embedder_id, kind, revision_id, project_id, retired, part_start, part_end, scale, codes)"
@@ -91,81 +89,81 @@ def insert(tx: Tx, embedder: int, kind: int, parts: Mapping[int, Iterable[tuple[
 
 
 def retire(tx: Tx, revision_id: int) -> None:
-    """Mark the vectors of a revision that is believed no more."""
-    found = tx.execute("SELECT id FROM vector WHERE revision_id = ?", (revision_id,)).fetchall()
-    if found:
+    """Mark the vectors of a revision that is no longer current."""
+    rows = tx.execute("SELECT id FROM vector WHERE revision_id = ?", (revision_id,)).fetchall()
+    if rows:
         tx.execute("UPDATE vector SET retired = 1 WHERE revision_id = ?", (revision_id,))
-        tx.executemany("INSERT INTO vector_change (vector_id, change) VALUES (?, ?)", [(i, RETIRED) for (i,) in found])
+        tx.executemany("INSERT INTO vector_change (vector_id, change) VALUES (?, ?)", [(i, RETIRED) for (i,) in rows])
 
 
 def remove(tx: Tx, revision_id: int, kind: int | None = None) -> None:
-    """Delete the vectors of a revision, of one kind or of all, and take them out of the segments."""
+    """Delete a revision's vectors, of one kind or of all kinds, and remove them from the segments."""
     narrow, bindings = ("", (revision_id,)) if kind is None else (" AND kind = ?", (revision_id, kind))
     if kind is None:
-        # The revision goes for good: nothing that was made from its vectors, or from its neighbours' windows, may stay.
+        # The revision is being erased, so invalidate everything derived from its vectors or its neighbours' windows.
         tx.execute("UPDATE vector_epoch SET forgotten = forgotten + 1")
-    found: list[Any] = tx.execute(f"SELECT id FROM vector WHERE revision_id = ?{narrow}", bindings).fetchall()
-    _remove(tx, [vector_id for (vector_id,) in found])
+    rows: list[Any] = tx.execute(f"SELECT id FROM vector WHERE revision_id = ?{narrow}", bindings).fetchall()
+    _remove(tx, [vector_id for (vector_id,) in rows])
 
 
 def move(tx: Tx, project_id: int, to: int) -> None:
-    """Let the vectors of a project's revisions be those of another project.
+    """Move a project's vectors to another project.
 
-    They get new ids: an index in memory reads a vector once, and its project with it.
+    The vectors get new IDs, because an in-memory index reads each vector and its project only once.
     """
     rows: list[Any] = tx.execute(
         "SELECT v.id FROM revision AS r CROSS JOIN vector AS v ON v.revision_id = r.id WHERE r.project_id = ?",
         (project_id,),
     ).fetchall()
-    found = sorted(vector_id for (vector_id,) in rows)
+    ids = sorted(vector_id for (vector_id,) in rows)
     tx.executemany(
         "INSERT INTO vector (embedder_id, revision_id, project_id, kind, part_start, part_end, retired, scale, codes)"
         " SELECT embedder_id, revision_id, ?, kind, part_start, part_end, retired, scale, codes FROM vector"
         " WHERE id = ?",
-        [(to, vector_id) for vector_id in found],
+        [(to, vector_id) for vector_id in ids],
     )
-    _remove(tx, found)
+    _remove(tx, ids)
 
 
 def _remove(tx: Tx, ids: list[int]) -> None:
     tx.executemany("DELETE FROM vector WHERE id = ?", [(vector_id,) for vector_id in ids])
     tx.executemany("INSERT INTO vector_change (vector_id, change) VALUES (?, ?)", [(i, REMOVED) for i in ids])
-    _cut(tx, ids)
+    _remove_from_segments(tx, ids)
 
 
 def next_to_pack(tx: Tx) -> tuple[int, int] | None:
-    """The ids to be packed next: in a gap between segments, else a whole segment behind the last one; None for none."""
+    """Return the next ID range to pack, or None. Gaps between segments come first, then a full new segment."""
     reached = 0
     spans: list[Any] = tx.execute("SELECT first_id, last_id FROM vector_segment ORDER BY first_id").fetchall()
     for first, last in spans:
-        if first > reached + 1 and _nth(tx, reached, first, 0) is not None:
-            return reached + 1, _nth(tx, reached, first, SEGMENT_VECTORS - 1) or first - 1
+        if first > reached + 1 and _find_nth_id(tx, reached, first, 0) is not None:
+            return reached + 1, _find_nth_id(tx, reached, first, SEGMENT_VECTORS - 1) or first - 1
         reached = last
-    # At a glance first: numbers that are given are hardly fewer than vectors.
+    # Quick check: fewer new IDs than a segment holds means that there cannot be enough new vectors.
     if integer(tx, "SELECT coalesce(max(id), 0) FROM vector") - reached < SEGMENT_VECTORS:
         return None
-    end = _nth(tx, reached, None, SEGMENT_VECTORS - 1)
+    end = _find_nth_id(tx, reached, None, SEGMENT_VECTORS - 1)
     return None if end is None else (reached + 1, end)
 
 
-def _nth(tx: Tx, above: int, below: int | None, nth: int) -> int | None:
+def _find_nth_id(tx: Tx, above: int, below: int | None, nth: int) -> int | None:
     until = "" if below is None else f"AND id < {below}"
-    found = value(tx, f"SELECT id FROM vector WHERE id > ? {until} ORDER BY id LIMIT 1 OFFSET ?", (above, nth))
-    assert found is None or isinstance(found, int)
-    return found
+    vector_id = value(tx, f"SELECT id FROM vector WHERE id > ? {until} ORDER BY id LIMIT 1 OFFSET ?", (above, nth))
+    assert vector_id is None or isinstance(vector_id, int)
+    return vector_id
 
 
 def damaged_segments(tx: Tx) -> list[int]:
-    """The segments that are not what was written, by their first ids. Searches read the rows of their vectors."""
+    """Return the first IDs of the damaged segments. Searches read those vectors from their rows instead."""
     rows: Any = tx.execute(
         "SELECT s.first_id, s.packed, s.digest, e.dimension FROM vector_segment AS s LEFT JOIN embedder AS e"
         " ON e.id = s.embedder_id ORDER BY s.first_id"
     )
-    return [first for first, packed, known, dimension in rows if not _whole(packed, known, dimension)]
+    return [first for first, packed, known, dimension in rows if not _is_intact(packed, known, dimension)]
 
 
 def damaged_rows(tx: Tx) -> list[int]:
-    """The rows that are not what was written, by their ids."""
+    """Return the IDs of the damaged vector rows."""
     rows: Any = tx.execute(
         "SELECT v.id FROM vector AS v LEFT JOIN embedder AS e ON e.id = v.embedder_id"
         f" WHERE NOT ({SOUND.replace('?', 'e.dimension')}) OR e.id IS NULL"
@@ -174,48 +172,48 @@ def damaged_rows(tx: Tx) -> list[int]:
 
 
 def delete_segments(tx: Tx, segments: Iterable[int]) -> None:
-    """Delete segments, by their first ids: their vectors are packed anew."""
+    """Delete segments by their first IDs, so that their vectors are packed again."""
     tx.executemany("DELETE FROM vector_segment WHERE first_id = ?", [(first,) for first in segments])
 
 
-def _whole(packed: bytes, known: bytes, dimension: int | None) -> bool:
-    return dimension is not None and len(packed) % record_bytes(dimension) == 0 and digest(packed) == known
+def _is_intact(packed: bytes, known: bytes, dimension: int | None) -> bool:
+    return dimension is not None and len(packed) % compute_record_size(dimension) == 0 and digest(packed) == known
 
 
-def _cut(tx: Tx, ids: Iterable[int]) -> None:
-    """Take vectors out of the segments that have them; a segment that is not whole goes altogether."""
-    left = sorted(ids)
-    while left:
+def _remove_from_segments(tx: Tx, ids: Iterable[int]) -> None:
+    """Remove vectors from their segments. A damaged segment is deleted entirely."""
+    remaining = sorted(ids)
+    while remaining:
         row: Any = tx.execute(
             "SELECT s.first_id, s.last_id, s.packed, s.digest, e.dimension FROM vector_segment AS s JOIN embedder AS e"
             " ON e.id = s.embedder_id WHERE s.last_id >= ? ORDER BY s.first_id LIMIT 1",
-            (left[0],),
+            (remaining[0],),
         ).fetchone()
         if row is None:
             return
         first, last, packed, known, dimension = row
-        here = [one for one in left if first <= one <= last]
-        left = [one for one in left if one > last]
-        if not here:
+        in_segment = [one for one in remaining if first <= one <= last]
+        remaining = [one for one in remaining if one > last]
+        if not in_segment:
             continue
-        if _whole(packed, known, dimension):
-            kept = _without(packed, record_bytes(dimension), here)
-            new = (kept, digest(kept), first)
+        if _is_intact(packed, known, dimension):
+            trimmed = _drop_records(packed, compute_record_size(dimension), in_segment)
+            new = (trimmed, digest(trimmed), first)
             tx.execute("UPDATE vector_segment SET packed = ?, digest = ? WHERE first_id = ?", new)
         else:
             delete_segments(tx, [first])
 
 
-def _without(packed: bytes, size: int, ids: Iterable[int]) -> bytes:
-    places = (_position(packed, size, one) for one in ids)
-    kept, at = [], 0
+def _drop_records(packed: bytes, size: int, ids: Iterable[int]) -> bytes:
+    places = (_find_record(packed, size, one) for one in ids)
+    chunks, at = [], 0
     for place in (place for place in places if place is not None):
-        kept.append(packed[at : place * size])
+        chunks.append(packed[at : place * size])
         at = (place + 1) * size
-    return b"".join([*kept, packed[at:]])
+    return b"".join([*chunks, packed[at:]])
 
 
-def _position(packed: bytes, size: int, vector_id: int) -> int | None:
+def _find_record(packed: bytes, size: int, vector_id: int) -> int | None:
     low, high = 0, len(packed) // size
     while low < high:
         middle = (low + high) // 2
@@ -223,5 +221,5 @@ def _position(packed: bytes, size: int, vector_id: int) -> int | None:
             low = middle + 1
         else:
             high = middle
-    there = low * size < len(packed) and _HEAD.unpack_from(packed, low * size)[0] == vector_id
-    return low if there else None
+    exists = low * size < len(packed) and _HEAD.unpack_from(packed, low * size)[0] == vector_id
+    return low if exists else None

@@ -1,1 +1,1 @@
-"""The dashboard: what a memory holds and whether it can be trusted, in a browser, rendered on the server."""
+"""The server-rendered web dashboard for browsing, reviewing and verifying facts."""

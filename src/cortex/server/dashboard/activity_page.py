@@ -1,4 +1,4 @@
-"""Recent agent sessions, and the facts that one of them was shown and changed."""
+"""Pages for recent agent sessions and the facts that each one received and changed."""
 
 from starlette.responses import Response
 
@@ -10,13 +10,13 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show_all(request: PageRequest) -> Response:
-    """The sessions with their counts and tokens, of all clients or of one."""
+    """List the agent sessions with their counts and tokens, optionally for one client."""
     client, limit = request.asked("client"), SESSIONS_MAX if request.asked("more") else SESSIONS_DEFAULT
     activity = await request.call(ListActivity(client=client, limit=limit))
     return rendering.page("activity.html", request=request, activity=activity, client=client, days=KEEP_DAYS)
 
 
 async def show(request: PageRequest) -> Response:
-    """One session, event by event."""
+    """Show the events of one agent session."""
     (session,) = (await request.call(ListActivity(session=request.path["id"]))).sessions
     return rendering.page("activity_session.html", request=request, session=session, labels=labels)

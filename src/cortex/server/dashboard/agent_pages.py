@@ -1,4 +1,4 @@
-"""Agents: how far each is trusted, and how its reputation came to be."""
+"""Pages for agents, with their trust levels and reputation history."""
 
 from dataclasses import dataclass
 
@@ -14,9 +14,9 @@ from cortex.votes.reputation_history import Milestone
 
 @dataclass(frozen=True)
 class ReputationCurve:
-    """A reputation over time: a path in a box of 100 by 100, and the days on which something happened.
+    """A reputation chart: an SVG path in a 100 by 100 box, with markers for events.
 
-    `lowest` is where a small picture may end: a little below the lowest place of the path.
+    `lowest` is the y coordinate at which a thumbnail may be cropped, a little below the path's lowest point.
     """
 
     scale: TimeScale
@@ -26,7 +26,7 @@ class ReputationCurve:
 
 
 async def show_all(request: PageRequest) -> Response:
-    """Every agent with its standing, each with the course of its reputation."""
+    """List the agents, each with a chart of its reputation."""
     found = await request.call(ListAgents(cursor=request.asked("cursor")))
     courses = {}
     for agent in found.agents:
@@ -36,29 +36,30 @@ async def show_all(request: PageRequest) -> Response:
 
 
 async def show(request: PageRequest) -> Response:
-    """One agent."""
     agent = await request.call(ShowAgent(name=request.path["name"]))
     history = await request.call(ReadAgentHistory(name=agent.name))
-    told = [point for point in history.points if point.agreed or point.disagreed]
+    judged = [point for point in history.points if point.agreed or point.disagreed]
     return rendering.page(
-        "agent.html", request=request, agent=agent, course=course(history.points), judged=list(reversed(told))
+        "agent.html", request=request, agent=agent, course=course(history.points), judged=list(reversed(judged))
     )
 
 
 def course(points: list[Milestone]) -> ReputationCurve | None:
-    """None where there is no line to draw."""
+    """Build the reputation chart, or return None if there are no points."""
     if not points:
         return None
     scale = TimeScale.over([point.at for point in points])
     places = [(scale.place(point.at), round(100 - 100 * point.reputation, 2)) for point in points]
     level, events = "", []
     for point, (x, y) in zip(points, places, strict=True):
-        told = [f"trust: {point.level}"] if point.level != level else []
-        told += [f"{point.agreed} agreed"] if point.agreed else []
-        told += [f"{point.disagreed} disagreed"] if point.disagreed else []
+        changes = [f"trust: {point.level}"] if point.level != level else []
+        changes += [f"{point.agreed} agreed"] if point.agreed else []
+        changes += [f"{point.disagreed} disagreed"] if point.disagreed else []
         level = point.level
-        if told:
-            events.append((x, y, f"{rendering.format_time(point.at)[:-7]}: {', '.join(told)}, {point.reputation:.0%}"))
-    # Level to both edges: one point alone would be no line, and the area below it a triangle.
+        if changes:
+            events.append(
+                (x, y, f"{rendering.format_time(point.at)[:-7]}: {', '.join(changes)}, {point.reputation:.0%}")
+            )
+    # Extend the line to both edges. Otherwise a single point would draw no line, and its area would be a triangle.
     path = "M" + "L".join(f"{x} {y}" for x, y in [(0, places[0][1]), *places, (100, places[-1][1])])
     return ReputationCurve(scale, path, min(100, max(y for _, y in places) + 25), events)

@@ -1,4 +1,4 @@
-"""The dashboard as a part of a node. Its pages are loaded with the first of them, so that a node starts without."""
+"""The dashboard's ASGI entry point. The pages are imported on the first request, to keep start-up fast."""
 
 import asyncio
 from typing import TYPE_CHECKING
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Dashboard:
-    """Answers every path that no other part of a node does. To be made on the event loop that it runs on."""
+    """The handler for all paths that no other component serves. Create it on the event loop that runs it."""
 
     def __init__(self, app: App, authenticator: Authenticator) -> None:
         self._app = app

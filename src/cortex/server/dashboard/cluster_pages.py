@@ -1,4 +1,4 @@
-"""The members of the cluster, the hub, and the conflicts between nodes."""
+"""Pages for the cluster's members, the hub, and conflicts between nodes."""
 
 from starlette.responses import RedirectResponse, Response
 
@@ -15,14 +15,14 @@ CONFLICTS_PER_PAGE = 20
 
 
 async def show_cluster(request: PageRequest) -> Response:
-    """Members and lag. The hub is shown as of the last sync, so that the page does not wait on a device offline."""
+    """Show members and lag. The hub's status is from the last sync, so the page loads on an offline device."""
     status = await request.call(ReadClusterStatus())
     hub = await request.call(ReadHubStatus(offline=True))
     return rendering.page("cluster.html", request=request, status=status, hub=hub)
 
 
 async def show_conflicts(request: PageRequest, fault: CortexError | None = None) -> Response:
-    """The open conflicts, each with both texts."""
+    """List the open conflicts, each with both texts."""
     listed = await request.call(ListConflicts(limit=CONFLICTS_PER_PAGE, cursor=request.asked("cursor")))
     return rendering.page(
         "conflicts.html",

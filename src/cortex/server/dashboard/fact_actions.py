@@ -23,7 +23,7 @@ from cortex.server.dashboard.request import PageRequest
 
 @dataclass(frozen=True)
 class ActionResult:
-    """A notice, and the id of the fact to show next; None if that fact no longer exists."""
+    """A notice, and the ID of the fact to show next, or None if that fact no longer exists."""
 
     notice: ActionNotice
     fact: str | None
@@ -38,15 +38,15 @@ class FactAction:
 
 
 def list_allowed(request: PageRequest) -> set[str]:
-    """The names of the actions that the caller has the permission for."""
+    """Return the names of the actions that the caller is permitted to take."""
     return {name for name, action in ACTIONS.items() if request.may(action.operation)}
 
 
 def find_action(request: PageRequest) -> FactAction:
-    """The action that the form names. Raises Invalid or Forbidden."""
+    """Return the action that the form names. Raises Invalid or Forbidden."""
     action = ACTIONS.get(request.form.get("action", ""))
     if action is None:
-        raise Invalid("the form names no known action", "use the buttons of the page")
+        raise Invalid("unknown action in the form", "use the buttons on the page")
     request.permit(action.operation)
     return action
 
@@ -67,7 +67,6 @@ async def read_unchanged(request: PageRequest, fact_id: str, revision: str) -> F
 
 
 async def add_fact(request: PageRequest) -> ActionResult:
-    """Store the fact of the form."""
     stored = await request.call(
         StoreFact(
             content=forms.read_text(request).rstrip(),
@@ -81,7 +80,7 @@ async def add_fact(request: PageRequest) -> ActionResult:
 
 
 async def _edit(request: PageRequest, fact: Fact) -> ActionResult:
-    # Only changed fields are passed: the same text would confirm the cited code, and a tag may contain a comma.
+    # Pass only changed fields. Resending the same text would confirm its anchors, and a tag may contain a comma.
     changes: dict[str, Any] = {}
     if (content := forms.read_text(request).rstrip()) != fact.content.rstrip():
         changes["content"] = content
@@ -145,7 +144,9 @@ def _make_vote(vote: Literal[1, -1, 0], summary: str) -> FactAction:
     async def cast(request: PageRequest, fact: Fact) -> ActionResult:
         reason = forms.read_line(request, "reason")
         if vote < 0 and reason is None:
-            raise Invalid("a vote against a fact needs a reason", "say why it is wrong; agents see that with the fact")
+            raise Invalid(
+                "a vote against a fact needs a reason", "say why it is wrong; agents see the reason with the fact"
+            )
         counted = await request.call(CastVote(id=fact.id, vote=vote, reason=reason, revision=fact.revision))
         weightless = [f"The vote has no weight: {counted.why_zero}"] if vote and counted.why_zero else []
         return _report(summary, fact, [*weightless, *counted.notes])

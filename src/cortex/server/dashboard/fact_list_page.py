@@ -124,16 +124,16 @@ async def _act_on_selection(request: PageRequest) -> Response:
     total = counted(len(selected), "fact")
     summary = f"{_PAST_TENSE[name]} {total if done == len(selected) else f'{done} of {total}'}."
     notice = ActionNotice(summary, list(dict.fromkeys(filter(None, notes))), failures)
-    return forms.redirect_with_notice(request, notice, "facts", **_read_place(request))
+    return forms.redirect_with_notice(request, notice, "facts", **_read_list_position(request))
 
 
-def _read_place(request: PageRequest) -> dict[str, str]:
-    """The query that leads back to this page of the list."""
+def _read_list_position(request: PageRequest) -> dict[str, str]:
+    """Return the query parameters that lead back to this page of the list."""
     return {**_read_filters(request), "cursor": request.asked("cursor") or ""}
 
 
 def _read_selection(request: PageRequest) -> dict[str, str]:
-    """The revisions of the selected facts, by id."""
+    """Map the IDs of the selected facts to their revisions."""
     selected = {name[len(_SELECTED) :]: value for name, value in request.form.items() if name.startswith(_SELECTED)}
     if not selected:
         raise Invalid("no fact is selected", "tick the facts first")
@@ -143,7 +143,7 @@ def _read_selection(request: PageRequest) -> dict[str, str]:
 
 
 async def _read_selected(request: PageRequest, selected: dict[str, str]) -> tuple[list[Fact], list[ActionFailure]]:
-    """The facts that are as the list showed them, and a failure for each of the others."""
+    """Return the facts that are unchanged since the list was shown, and a failure for each of the others."""
     facts: list[Fact] = []
     failures = []
     for fact_id, revision in selected.items():
@@ -160,7 +160,7 @@ async def _read_selected(request: PageRequest, selected: dict[str, str]) -> tupl
 
 
 async def _remove_many(request: PageRequest, action: str, facts: list[Fact]) -> tuple[int, list[str]]:
-    """Retract or erase facts together, which cleans the raw files only once. Returns the count and the notes."""
+    """Retract or erase facts in one call, so the database is scrubbed only once. Return the count and the notes."""
     ids = [fact.id for fact in facts]
     if action == "retract":
         retracted = await request.call(RetractFacts(ids=ids, yes=True))
@@ -172,7 +172,7 @@ async def _remove_many(request: PageRequest, action: str, facts: list[Fact]) -> 
 def _ask_to_confirm(
     request: PageRequest, facts: list[Fact], failures: list[ActionFailure], status: int = 200
 ) -> Response:
-    back = rendering.link("facts", **_read_place(request))
+    back = rendering.link("facts", **_read_list_position(request))
     return rendering.page(
         "confirm.html",
         status,

@@ -25,7 +25,7 @@ _YEARS_SHOWN = 50
 
 @dataclass(frozen=True)
 class Bar:
-    """A stretch of time on a lane; places in percent. `fact` is the id of another fact that it leads to."""
+    """A timeline bar, with positions in percent. `fact` is the ID of another fact that it links to."""
 
     start: float
     end: float
@@ -37,7 +37,7 @@ class Bar:
 
 @dataclass(frozen=True)
 class Timeline:
-    """What was true in the world, and what was believed of this fact, over one scale of time."""
+    """A fact's valid time (`true`) and recorded time (`believed`) on a shared scale."""
 
     scale: TimeScale
     true: list[Bar]
@@ -46,13 +46,13 @@ class Timeline:
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
-    """Show a fact, also by its short id. With a `fault`, the refused form is shown again as it was filled in."""
+    """Show a fact by its full or short ID. With a `fault`, the rejected form is shown again with its input."""
     fact = await request.call(ShowFact(id=request.path["id"], history=True))
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
     votes, is_private = None, False
     try:
         votes = await request.call(ReadVotes(id=fact.id)) if request.may(fact_votes.read) else None
-    except Invalid:  # the id is valid, so this is the refusal to vote on a private fact
+    except Invalid:  # the ID is valid, so the fact must be private, and private facts have no votes
         is_private = True
     return rendering.page(
         "fact.html",
@@ -62,7 +62,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         votes=votes,
         is_private=is_private,
         entries=history.entries if history else [],
-        timeline=_timeline(fact, request.context.now()),
+        timeline=_build_timeline(fact, request.context.now()),
         may_verify=request.may(ledger.verify),
         may_see_agents=request.may(agents.show),
         may_prove=request.may(ledger.prove),
@@ -74,7 +74,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
 
 
 async def act(request: PageRequest) -> Response:
-    """Apply the action of a form to the fact. Forgetting asks first."""
+    """Apply a form's action to the fact. Forgetting asks for confirmation first."""
     action = fact_actions.find_action(request)
     try:
         fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
@@ -93,7 +93,7 @@ async def act(request: PageRequest) -> Response:
 
 
 def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None) -> set[str]:
-    """The actions that the caller may take and that make sense for this fact."""
+    """Return the actions that the caller may take and that apply to this fact."""
     offered = {"forget", "unpin"} if fact.pinned else {"forget"}
     if fact.retired_at is not None:
         return offered & fact_actions.list_allowed(request)
@@ -114,27 +114,27 @@ def _list_offered(request: PageRequest, fact: FactView, votes: FactVotes | None)
 
 
 async def proof(request: PageRequest) -> Response:
-    """The proof that a fact is in the ledger, as a file that `verify.py` checks."""
+    """Return the fact's ledger inclusion proof as a file that `verify.py` can check."""
     proved = await request.call(ProveFact(id=request.path["id"]))
-    return _download(proved, f"fact-{ids.short(request.path['id'])}")
+    return _make_download(proved, f"fact-{ids.short(request.path['id'])}")
 
 
 async def vote_proof(request: PageRequest) -> Response:
-    """The proof that a vote was counted."""
+    """Return the proof that a vote was counted, as a file."""
     proved = await request.call(ProveVote(vote=request.path["id"]))
-    return _download(proved, f"vote-{ids.short(request.path['id'])}")
+    return _make_download(proved, f"vote-{ids.short(request.path['id'])}")
 
 
-def _download(proved: Struct, name: str) -> Response:
-    kept = "".join(sign for sign in name if sign.isascii() and (sign.isalnum() or sign == "-"))
-    headers = {"content-disposition": f'attachment; filename="{kept}.proof.json"'}
+def _make_download(proved: Struct, name: str) -> Response:
+    safe_name = "".join(sign for sign in name if sign.isascii() and (sign.isalnum() or sign == "-"))
+    headers = {"content-disposition": f'attachment; filename="{safe_name}.proof.json"'}
     return Response(msgspec.json.format(msgspec.json.encode(proved)), media_type="application/json", headers=headers)
 
 
-def _timeline(fact: FactView, now: str) -> Timeline:
+def _build_timeline(fact: FactView, now: str) -> Timeline:
     spans = [(span.since, span.until) for span in fact.slot] or [(fact.valid_from, fact.valid_until)]
     moments = [*(at for span in spans for at in span), *(held.recorded_at for held in fact.revisions)]
-    # A time such as the end of the year 9999 stands for ever: a bar goes there, the scale does not.
+    # A date such as the year 9999 means "forever". Its bar runs to the edge, but must not stretch the scale.
     known = [at for at in moments if at is not None and times.is_stored(at)]
     near = [at for at in known if abs(int(at[:4]) - int(now[:4])) <= _YEARS_SHOWN]
     scale = TimeScale.over([now, *near], margin=0.02)
@@ -143,7 +143,7 @@ def _timeline(fact: FactView, now: str) -> Timeline:
             start=scale.place(span.since),
             end=scale.place(span.until),
             text=span.content,
-            about=f"true {_stretch(span.since, span.until)}",
+            about=f"true {_describe_period(span.since, span.until)}",
             current=span.since <= now and (span.until is None or span.until > now),
             fact=None if span.id == fact.id else span.id,
         )
@@ -153,7 +153,7 @@ def _timeline(fact: FactView, now: str) -> Timeline:
             start=scale.place(fact.valid_from),
             end=scale.place(fact.valid_until),
             text=fact.content,
-            about=f"true {_stretch(fact.valid_from, fact.valid_until)}",
+            about=f"true {_describe_period(fact.valid_from, fact.valid_until)}",
             current=fact.valid_from <= now and (fact.valid_until is None or fact.valid_until > now),
         )
     ]
@@ -162,7 +162,7 @@ def _timeline(fact: FactView, now: str) -> Timeline:
             start=scale.place(held.recorded_at),
             end=scale.place(held.retired_at or now),
             text=f"revision {held.revision}: {held.content}",
-            about=f"revision {held.revision}, believed {_stretch(held.recorded_at, held.retired_at)}",
+            about=f"revision {held.revision}, current {_describe_period(held.recorded_at, held.retired_at)}",
             current=held.retired_at is None,
         )
         for held in fact.revisions
@@ -170,6 +170,6 @@ def _timeline(fact: FactView, now: str) -> Timeline:
     return Timeline(scale, true, believed, scale.place(now))
 
 
-def _stretch(since: str, until: str | None) -> str:
+def _describe_period(since: str, until: str | None) -> str:
     end = f"until {rendering.format_time(until)}" if until else "until today"
     return f"from {rendering.format_time(since)} {end}"

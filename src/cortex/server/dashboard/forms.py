@@ -1,4 +1,4 @@
-"""Reading the fields of forms that change facts, and redirecting afterwards."""
+"""Helpers for reading the forms that change facts, and for redirecting afterwards."""
 
 from starlette.responses import RedirectResponse, Response
 
@@ -11,16 +11,16 @@ _REVISION_DIGITS_MAX = 15
 
 
 def read_text(request: PageRequest, name: str = "content") -> str:
-    """Read a textarea. Browsers send its line ends as CRLF.
+    """Read a textarea, converting CRLF to LF.
 
-    A page shows invisible characters as `[U+202E]`. Those that the text had, which the form lists, are restored.
+    Pages show invisible characters as `[U+202E]`. Those in the original text, which the form lists, are restored.
     """
     text = request.form.get(name, "").replace("\r\n", "\n")
     return rendering.restore_unseen(text, request.form.get("unseen", ""))
 
 
 def read_line(request: PageRequest, name: str) -> str | None:
-    """Read a one-line field; None if it is empty."""
+    """Read a one-line field, or return None if it is empty."""
     return read_text(request, name).strip() or None
 
 
@@ -43,5 +43,5 @@ def redirect_with_notice(request: PageRequest, notice: ActionNotice, *segments: 
 
 
 def pop_notice(request: PageRequest) -> ActionNotice | None:
-    """The notice of the action that led to this page."""
+    """Remove and return the notice of the action that led to this page."""
     return request.notices.pop(request.context.caller.grant.key, request.query.get("done", ""))

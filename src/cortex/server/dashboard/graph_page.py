@@ -1,4 +1,4 @@
-"""The graph of what facts speak of: a picture that the browser draws from the tables beside it."""
+"""The entity graph page. The browser draws the picture from the page's tables."""
 
 from starlette.responses import Response
 
@@ -15,11 +15,11 @@ _LISTED = 60
 
 
 async def show(request: PageRequest) -> Response:
-    """What is round an entity; without one, round the most mentioned of the project."""
+    """Show an entity's neighbourhood, by default that of the project's most mentioned entity."""
     projects = (await request.lately(ListProjects())).projects
-    project = request.asked("project") or _fullest(projects)
+    project = request.asked("project") or _find_largest_project(projects)
     entities = (await request.call(ListEntities(project=project, limit=_LISTED))).entities if project else []
-    wanted = request.asked("entity") or _telling(entities)
+    wanted = request.asked("entity") or _choose_default_entity(entities)
     depth = int(request.chosen("depth", "2", *(str(hops) for hops in range(1, limits.GRAPH_DEPTH_MAX + 1))))
     found: Neighbourhood | None = None
     missing: NotFound | None = None
@@ -41,11 +41,10 @@ async def show(request: PageRequest) -> Response:
     )
 
 
-def _telling(entities: list[EntitySummary]) -> str | None:
-    """The most mentioned entity, rather one of a kind that says more than a tag or a date."""
+def _choose_default_entity(entities: list[EntitySummary]) -> str | None:
+    """Return the most mentioned entity, preferring one that is not a tag or a date."""
     return min(entities, key=lambda entity: entity.kind in {"tag", "date"}).name if entities else None
 
 
-def _fullest(projects: list[ProjectSummary]) -> str | None:
-    """The project with the most facts."""
+def _find_largest_project(projects: list[ProjectSummary]) -> str | None:
     return max(projects, key=lambda project: project.facts).name if projects else None

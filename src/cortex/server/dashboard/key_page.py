@@ -1,4 +1,4 @@
-"""API keys: who may reach this memory, and making and revoking them."""
+"""The page for listing, creating and revoking API keys."""
 
 from starlette.responses import RedirectResponse, Response
 
@@ -9,38 +9,42 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show(request: PageRequest) -> Response:
-    """Every key, those that were revoked too."""
-    return await _page(request)
+    """List all API keys, including revoked ones."""
+    return await _render_page(request)
 
 
 async def create(request: PageRequest) -> Response:
-    """Make a key, and show it this once."""
+    """Create an API key and show its secret once."""
     try:
-        made = await request.call(_wanted(request))
+        new_key = await request.call(_read_create_form(request))
     except CortexError as error:
-        return await _page(request, fault=error)
-    return await _page(request, made=made)
+        return await _render_page(request, fault=error)
+    return await _render_page(request, made=new_key)
 
 
 async def revoke(request: PageRequest) -> Response:
-    """Revoke a key; who revokes the one they came with is signed out by it."""
+    """Revoke an API key. Revoking the caller's own key signs the caller out."""
     await request.call(RevokeKey(id=request.form.get("id", "")))
     return RedirectResponse("/keys", 303)
 
 
-async def _page(request: PageRequest, *, made: NewApiKey | None = None, fault: CortexError | None = None) -> Response:
-    found = await request.call(ListKeys(revoked=True))
+async def _render_page(
+    request: PageRequest, *, made: NewApiKey | None = None, fault: CortexError | None = None
+) -> Response:
+    listing = await request.call(ListKeys(revoked=True))
     own = request.context.caller.grant.key
     return rendering.page(
-        "keys.html", 400 if fault else 200, request=request, keys=found.keys, own=own, made=made, fault=fault
+        "keys.html", 400 if fault else 200, request=request, keys=listing.keys, own=own, made=made, fault=fault
     )
 
 
-def _wanted(request: PageRequest) -> CreateKey:
+def _read_create_form(request: PageRequest) -> CreateKey:
     form = {name: given.strip() for name, given in request.form.items()}
     rate = form.get("per_minute") or None
     if rate is not None and not (rate.isascii() and rate.isdigit() and len(rate) < 10):
-        raise Invalid(f"{rate[:40]!r} is not a number of requests", "give a whole number, or leave it out")
+        raise Invalid(
+            f"invalid number of requests per minute: {rate[:40]!r}", "enter a whole number, or leave it empty"
+        )
     return CreateKey(
         name=form.get("name", ""),
         scopes=[form.get("scope") or "read"],

@@ -1,4 +1,4 @@
-"""The ledgers: signed checkpoints, and a verification that anyone who sees everything may start."""
+"""The ledger page: signed checkpoints, and verification for callers with access to all projects."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ LOGS: tuple[LogName, ...] = ("transactions", "votes")
 
 @dataclass
 class VerificationJob:
-    """A verification of both logs: how far it is, or what it came to."""
+    """The progress or result of verifying both ledgers."""
 
     started_at: str
     done: int = 0
@@ -41,23 +41,23 @@ class VerificationJob:
     task: "asyncio.Task[None] | None" = field(default=None, repr=False)
 
     def tell(self, done: int, total: int, label: str) -> None:
-        """Progress, from whichever thread does the work."""
+        """Record progress. This may be called from any thread."""
         self.done, self.total, self.doing = done, total, label
 
     @property
     def findings(self) -> list[Finding]:
-        """What was found in both logs."""
+        """The findings from both ledgers."""
         return [finding for report in (self.facts, self.votes) if report is not None for finding in report.findings]
 
 
 class LedgerPage:
-    """The page of the ledgers, with the last verification that was started from it. One runs at a time."""
+    """The ledger page and the last verification started from it. Only one runs at a time."""
 
     def __init__(self) -> None:
         self._last: VerificationJob | None = None
 
     async def show(self, request: PageRequest) -> Response:
-        """Checkpoints, the record of verifications, and the one under way."""
+        """Show the checkpoints, past verifications and any verification in progress."""
         may = request.may(ledger.verify) and request.may(log.verify)
         signed = [await request.call(ListCheckpoints(log=log, limit=_SHOWN)) for log in LOGS] if may else []
         return rendering.page(
@@ -71,26 +71,26 @@ class LedgerPage:
         )
 
     async def verify(self, request: PageRequest) -> Response:
-        """Start a verification, unless one is under way, and go to where its progress is shown."""
+        """Start a verification unless one is running, and redirect to its progress."""
         for operation in (ledger.verify, log.verify):
             request.permit(operation)
         if self._last is None or self._last.ended_at is not None:
-            checking = VerificationJob(started_at=request.context.now())
-            checking.task = asyncio.create_task(_run(request, checking))
-            self._last = checking
+            job = VerificationJob(started_at=request.context.now())
+            job.task = asyncio.create_task(_run_verification(request, job))
+            self._last = job
         return RedirectResponse("/ledger", 303)
 
 
-async def _run(request: PageRequest, checking: VerificationJob) -> None:
-    context = replace(request.context, progress=checking.tell)
+async def _run_verification(request: PageRequest, job: VerificationJob) -> None:
+    context = replace(request.context, progress=job.tell)
     try:
-        checking.facts = await request.app.call(VerifyLedger(), context=context)
-        checking.tell(0, 0, "the ledger of votes")
-        checking.votes = await request.app.call(VerifyVotes(), context=context)
+        job.facts = await request.app.call(VerifyLedger(), context=context)
+        job.tell(0, 0, "the ledger of votes")
+        job.votes = await request.app.call(VerifyVotes(), context=context)
     except CortexError as error:
-        checking.fault = error
-    except Exception:  # nobody awaits this task: the log and the page say that it failed
+        job.fault = error
+    except Exception:  # this task is never awaited, so report through the log and the page
         logger.exception("the verification failed")
-        checking.fault = Internal("the verification failed", "the node's log has the details")
+        job.fault = Internal("the verification failed", "the server's log has the details")
     finally:
-        checking.ended_at = request.context.now()
+        job.ended_at = request.context.now()

@@ -1,4 +1,4 @@
-"""Signing in to `cortex ui`: a link that works once starts the only session, which is the file's owner."""
+"""Sign-in for `cortex ui`: a single-use link starts the only session, which acts as the database's owner."""
 
 import asyncio
 import secrets
@@ -26,11 +26,11 @@ Ending = Literal["unused", "idle", "signed out"]
 
 
 class LinkLogin:
-    """The link, the session and the guards of one `cortex ui`.
+    """The sign-in link, session and request checks of one `cortex ui` process.
 
-    Browsers send a cookie to every port of its host, so another user's server on 127.0.0.1 can get this one. With
-    `checks_user` it is useless to them, because their connections are refused. Otherwise the host is a random name
-    under `localhost`, which they do not know.
+    Browsers send a cookie to every port of a host, so another user's server on 127.0.0.1 could receive this one. With
+    `checks_user`, a stolen cookie is useless because other users' connections are refused. Without it, the host is a
+    secret random name under `localhost`.
     """
 
     def __init__(self, app: App, port: int, *, checks_user: bool, clock: Callable[[], float] = time.monotonic) -> None:
@@ -38,7 +38,7 @@ class LinkLogin:
         self._checks_user = checks_user
         self._clock = clock
         self._hostname = "127.0.0.1" if checks_user else f"cortex-{secrets.token_hex(16)}.localhost"
-        # With the port, so that two dashboards do not overwrite each other's cookie.
+        # The name includes the port, so that two dashboards do not overwrite each other's cookie.
         self._cookie_name = f"cortex-ui-{port}"
         self._token = secrets.token_urlsafe(32)
         self._cookie: str | None = None
@@ -49,7 +49,7 @@ class LinkLogin:
 
     @property
     def ending(self) -> Ending | None:
-        """Why nobody can use the dashboard any more; None while the link or the session is valid."""
+        """The reason why the dashboard has ended, or None while the link or the session is valid."""
         if self._is_signed_out:
             return "signed out"
         if self._clock() < self._deadline:
@@ -57,8 +57,8 @@ class LinkLogin:
         return "unused" if self._cookie is None else "idle"
 
     async def check(self, request: HttpRequest) -> None:
-        """Refuse other host names, other users, and requests that other web pages cause."""
-        # Any port, since a tunnel may forward another one. The error must not reveal the random name.
+        """Refuse other host names, other users, and requests triggered by other web pages."""
+        # Accept any port, since a tunnel may use a different one. The error must not reveal the random name.
         if not _matches(request.headers.get("host", "").partition(":")[0], self._hostname):
             raise HttpError("unknown Host", "open the link exactly as `cortex ui` printed it", status=421)
         if self._checks_user and not await self._is_own_user(request):
@@ -70,7 +70,7 @@ class LinkLogin:
             raise Forbidden("the request comes from another web page", "use the dashboard's own links")
 
     def admit(self, request: HttpRequest) -> SignedIn | None:
-        """The owner, if the request has the session's cookie."""
+        """Return the owner if the request has the session cookie, and otherwise None."""
         if not self._has_session(request):
             return None
         if is_present(request):
@@ -88,7 +88,8 @@ class LinkLogin:
         if self._cookie is not None or self.ending is not None or not _matches(token, self._token):
             return _render(request, "invalid link", 401)
         if request.method != "GET" or _is_prefetch(request):
-            return Response(status_code=503)  # browsers discard it, and ask again when the link is opened
+            # browsers discard a failed prefetch and request the link again when it is opened
+            return Response(status_code=503)
         self._cookie = secrets.token_urlsafe(32)
         self._deadline = self._clock() + 60 * IDLE_MINUTES
         answer = _go_to_overview(request)
@@ -97,10 +98,10 @@ class LinkLogin:
 
     async def enter(self, request: HttpRequest) -> Response:
         """Refuse the form for API keys."""
-        raise Forbidden("this dashboard takes no API keys", "run `cortex ui` for a new link")
+        raise Forbidden("this dashboard does not accept API keys", "run `cortex ui` for a new link")
 
     async def leave(self, request: HttpRequest) -> Response:
-        """End the session, and with it the server."""
+        """End the session, which also stops the server."""
         await form_of(request)
         if not self._has_session(request):
             return _render(request, "no session", 401)
@@ -114,9 +115,9 @@ class LinkLogin:
         return self._cookie is not None and self.ending is None and _matches(cookie, self._cookie)
 
     async def _is_own_user(self, request: HttpRequest) -> bool:
-        """Ask the system once for each connection, since lsof is slow."""
-        # The server makes one address object for each connection. An equal address may be a later connection of another
-        # user, so the object's identity is the key.
+        """Check whether the connection comes from this OS user. Cached per connection, since lsof is slow."""
+        # The cache is keyed by the identity of the address object, which the server creates once per connection. An
+        # equal address could belong to a later connection from another user.
         client = request.scope["client"]
         if id(client) in self._own_clients:
             return True
@@ -139,14 +140,14 @@ def _is_from_other_page(request: HttpRequest) -> bool:
 
 
 def _is_prefetch(request: HttpRequest) -> bool:
-    """Whether a browser loads the address ahead of time, or as a part of another page."""
+    """Check whether the browser is prefetching the URL or embedding it in another page."""
     is_announced = any(name in request.headers for name in ("sec-purpose", "purpose", "x-purpose", "x-moz"))
     return is_announced or request.headers.get("sec-fetch-dest", "document") != "document"
 
 
 def _go_to_overview(request: HttpRequest) -> Response:
-    # After a click in another page, such as a web terminal, a redirect would still count as that page's request and
-    # lack the SameSite cookie. A page of ours that moves on does not.
+    # After a click on another page, such as a web terminal, a redirect would still count as cross-site and omit the
+    # SameSite cookie. Navigating from an intermediate page of our own avoids that.
     answer = _render(request, "entering", 200) if _is_from_other_page(request) else RedirectResponse("/", 303)
     answer.headers["referrer-policy"] = "no-referrer"
     return answer
@@ -154,5 +155,5 @@ def _go_to_overview(request: HttpRequest) -> Response:
 
 def _render(request: HttpRequest, state: str, status: int) -> Response:
     answer = rendering.page("link.html", status, state=state, link_minutes=LINK_MINUTES, theme=theme_of(request))
-    answer.headers["referrer-policy"] = "no-referrer"  # the address may hold the token
+    answer.headers["referrer-policy"] = "no-referrer"  # the URL may contain the token
     return answer

@@ -1,4 +1,4 @@
-"""How busy the node is, looked at every few seconds: what the charts of the server page are drawn from."""
+"""Periodic samples of the server's load, for the charts on the server page."""
 
 import asyncio
 import time
@@ -14,16 +14,16 @@ from cortex.db.database import Database
 SAMPLE_SECONDS = 2
 SAMPLES_MAX = 150
 
-# Requests that say nothing of how the node serves agents: people looking at it, and machines watching it.
-WATCHING = frozenset({"dashboard", "/health", "/metrics"})
+# Dashboard and monitoring requests are excluded, since they say nothing about how agents are served.
+MONITORING_ROUTES = frozenset({"dashboard", "/health", "/metrics"})
 
 
 @dataclass(frozen=True, slots=True)
 class LoadSample:
-    """What was so at one instant; `at` in seconds. Counts are since the start of the process.
+    """One sample, taken at `at` seconds. Counts are cumulative since the process started.
 
-    `entries` is the length of the ledger of facts, by any process; `answered` has how many requests took no longer than
-    each bound in seconds; `memory_mb` is None where the system does not tell.
+    `entries` is the ledger's size, including other processes' writes. `answered` is a cumulative histogram of request
+    durations in seconds. `looked_up` and `kept` count cache lookups and hits. `memory_mb` is None if unavailable.
     """
 
     at: float
@@ -35,7 +35,7 @@ class LoadSample:
 
     @property
     def requests(self) -> int:
-        """How many were answered."""
+        """The total number of requests answered."""
         return max(self.answered.values(), default=0)
 
 
@@ -47,43 +47,44 @@ class LoadSampler:
         self._samples: deque[LoadSample] = deque(maxlen=SAMPLES_MAX)
 
     async def run(self) -> None:
-        """Look every SAMPLE_SECONDS, until it is cancelled."""
+        """Take a sample every SAMPLE_SECONDS until cancelled."""
         while True:
             self.look()
             await asyncio.sleep(SAMPLE_SECONDS)
 
     def look(self) -> None:
-        """Take one sample. Costs some microseconds."""
         entries = self._database.try_read_now(lambda tx: integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log"))
         if entries is not None:
-            self._samples.append(LoadSample(time.monotonic(), entries, _answered(), *_cache(), resident_mb()))
+            self._samples.append(
+                LoadSample(time.monotonic(), entries, _read_latency_histogram(), *_count_cache_lookups(), resident_mb())
+            )
 
     @property
     def memory(self) -> list[float]:
-        """What the process held, in MB; nothing where the system does not tell."""
+        """The resident memory in MB for each sample, or an empty list if it is unavailable."""
         return [sample.memory_mb for sample in self._samples if sample.memory_mb is not None]
 
     @property
     def changes(self) -> list[float]:
-        """Changes recorded in a second."""
+        """The ledger entries per second between consecutive samples."""
         return [max(0, b.entries - a.entries) / (b.at - a.at) for a, b in pairwise(self._samples) if b.at > a.at]
 
     @property
     def requests(self) -> list[float]:
-        """Requests answered in a second."""
+        """The requests per second between consecutive samples."""
         return [max(0, b.requests - a.requests) / (b.at - a.at) for a, b in pairwise(self._samples) if b.at > a.at]
 
     def within_ms(self, part: float) -> float | None:
-        """Within how many milliseconds such a part of the last minutes' requests was answered; None without any."""
+        """Return the latency in milliseconds at quantile `part` of recent requests, or None if there were none."""
         if len(self._samples) < 2:
             return None
         first, last = self._samples[0].answered, self._samples[-1].answered
-        found = metrics.quantile_bound(part, {bound: count - first.get(bound, 0) for bound, count in last.items()})
-        return None if found is None else 1000 * found
+        seconds = metrics.quantile_bound(part, {bound: count - first.get(bound, 0) for bound, count in last.items()})
+        return None if seconds is None else 1000 * seconds
 
     @property
     def cache_hit_rate(self) -> float | None:
-        """The part of the last minutes' answers that a cache had; None where none was looked for."""
+        """The cache hit rate over the sampled period, or None if there were no lookups."""
         if not self._samples:
             return None
         first, last = self._samples[0], self._samples[-1]
@@ -91,14 +92,14 @@ class LoadSampler:
         return (last.kept - first.kept) / looked_up if looked_up else None
 
 
-def _answered() -> dict[float, int]:
+def _read_latency_histogram() -> dict[float, int]:
     series = list(metrics.REQUEST_SECONDS.series.items())
-    return metrics.sum_counts(spent for (route, _), spent in series if route not in WATCHING)
+    return metrics.sum_counts(spent for (route, _), spent in series if route not in MONITORING_ROUTES)
 
 
-def _cache() -> tuple[int, int]:
-    """How many answers were looked for, and how many were there, on whichever level."""
+def _count_cache_lookups() -> tuple[int, int]:
+    """Return the number of cache lookups, and the number of hits on any level."""
     counts = {labels: series.value for labels, series in list(metrics.CACHE_LOOKUPS.series.items())}
-    # What the first level lacks is looked for on the next one: that is no further question.
+    # Count lookups only on the first level, because each miss there is repeated on the next level.
     looked_up = sum(count for (level, _), count in counts.items() if level == "memory")
     return int(looked_up), int(sum(count for (_, result), count in counts.items() if result == "hit"))

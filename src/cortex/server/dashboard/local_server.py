@@ -1,4 +1,4 @@
-"""The server of `cortex ui`: only the dashboard, on loopback, for the file's owner."""
+"""The server behind `cortex ui`, which serves only the dashboard, on loopback, to the database's owner."""
 
 import asyncio
 import errno
@@ -23,7 +23,7 @@ ENDING_POLL_SECONDS = 0.5
 
 
 def serve_dashboard(settings: Settings, ready: Callable[[str], None], *, checks_user: bool) -> Ending | None:
-    """Serve until the link or the session ends, and return why; None after a signal. `ready` gets the link."""
+    """Serve until the link or session ends and return the reason, or None after a signal. `ready` gets the link."""
     with ExitStack() as stack:
         sockets = [stack.enter_context(server.listen("127.0.0.1", 0))]
         if not checks_user:
@@ -35,7 +35,7 @@ def serve_dashboard(settings: Settings, ready: Callable[[str], None], *, checks_
 
 
 def _listen_on_ipv6(port: int) -> list[socket.socket]:
-    """Browsers try ::1 first for a name under `localhost`, so nobody else may listen on that port there."""
+    """Also bind ::1, which browsers try first for `localhost` names, so that no other process can listen there."""
     try:
         return [socket.create_server(("::1", port), family=socket.AF_INET6)]
     except OSError as error:
@@ -54,7 +54,7 @@ async def _serve(
     async def stop_at_ending() -> None:
         while login.ending is None:  # noqa: ASYNC110 (the deadline moves with each request)
             await asyncio.sleep(ENDING_POLL_SECONDS)
-        signal.raise_signal(signal.SIGTERM)  # the server then finishes the requests under way
+        signal.raise_signal(signal.SIGTERM)  # the server then finishes in-flight requests
 
     def start() -> None:
         tasks.extend((asyncio.create_task(load.run()), asyncio.create_task(stop_at_ending())))
@@ -65,7 +65,7 @@ async def _serve(
             task.cancel()
 
     site = PathRouter({"": DashboardRoutes(app, login, load)})
-    # The certificate of `cortex serve` is for other names than this server's.
+    # The certificate configured for `cortex serve` does not cover this server's host name.
     plain = structs.replace(app.context.settings, serve_tls_cert=None, serve_tls_key=None)
     await server.serve(site, plain, sockets[0], start, cancel_tasks, *sockets[1:])
     return login.ending

@@ -1,4 +1,4 @@
-"""The interface for signing in, and signing in to a node with an API key."""
+"""The sign-in interface, and its implementation with API keys."""
 
 from typing import NamedTuple, Protocol
 
@@ -23,13 +23,13 @@ class SignedIn(NamedTuple):
 
 
 class Login(Protocol):
-    """A way to sign in: with an API key on a node, or by the link of `cortex ui`."""
+    """A sign-in method: an API key for `cortex serve`, or the link for `cortex ui`."""
 
     async def check(self, request: HttpRequest) -> None:
         """Raise a CortexError for a request that must not reach any path."""
 
     def admit(self, request: HttpRequest) -> SignedIn | None:
-        """The request's session; None if it has none."""
+        """Return the request's session, or None if it has none."""
 
     async def show(self, request: HttpRequest) -> Response:
         """Answer `GET /login`."""
@@ -42,12 +42,12 @@ class Login(Protocol):
 
 
 def is_present(request: HttpRequest) -> bool:
-    """Whether a person caused the request. Pages that refresh themselves say so in a header."""
+    """Check whether a person triggered the request. Automatic page refreshes set a header."""
     return "cortex-refresh" not in request.headers
 
 
 class KeyLogin:
-    """Sessions that start with an API key. The key is checked at each request, so a session ends with it."""
+    """Sign-in with an API key. The key is checked on every request, so revoking it ends the session."""
 
     def __init__(self, authenticator: Authenticator, sessions: Sessions) -> None:
         self._authenticator = authenticator
@@ -55,11 +55,11 @@ class KeyLogin:
         self._attempts = LoginAttempts()
 
     async def check(self, request: HttpRequest) -> None:
-        """Refuse nothing: the node has checked the host and the origin."""
+        """Accept every request, since the server has already checked the host and origin."""
 
     def admit(self, request: HttpRequest) -> SignedIn | None:
-        """The request's session; None if it has none, or its API key is no longer valid. Raises RateLimited."""
-        cookie = request.cookies.get(_name(request), "")
+        """Return the request's session, or None if it has none or its API key is invalid. Raises RateLimited."""
+        cookie = request.cookies.get(_get_cookie_name(request), "")
         key = self._sessions.key(cookie, present=is_present(request))
         if key is None:
             return None
@@ -71,11 +71,11 @@ class KeyLogin:
         return SignedIn(admitted.name, self._authenticator.context(admitted, {}, "dashboard"))
 
     async def show(self, request: HttpRequest) -> Response:
-        """The page that asks for a key."""
-        return self._page(request, request.query_params.get("next", ""))
+        """Show the sign-in form."""
+        return self._render_login(request, request.query_params.get("next", ""))
 
     async def enter(self, request: HttpRequest) -> Response:
-        """Begin a session where the key is valid, and go where the reader wanted to."""
+        """Start a session if the API key is valid, and redirect to the page that was originally requested."""
         form = await form_of(request)
         secret, wanted = form.get("key", "").strip(), form.get("next", "")
         address = request.client.host if request.client else ""
@@ -84,16 +84,18 @@ class KeyLogin:
             self._authenticator.admit({"authorization": f"Bearer {secret}"})
         except Unauthenticated:
             self._attempts.failed(address)
-            return self._page(request, wanted, "This key is not valid. It may have been revoked or have expired.", 401)
+            return self._render_login(
+                request, wanted, "This key is not valid. It may have been revoked or have expired.", 401
+            )
         except RateLimited as error:
-            return self._page(request, wanted, str(error), 429)
-        self._sessions.end(request.cookies.get(_name(request), ""))
-        answer = RedirectResponse(_local(wanted), 303)
+            return self._render_login(request, wanted, str(error), 429)
+        self._sessions.end(request.cookies.get(_get_cookie_name(request), ""))
+        answer = RedirectResponse(_sanitize_redirect(wanted), 303)
         answer.set_cookie(
-            _name(request),
+            _get_cookie_name(request),
             self._sessions.begin(api_keys.digest(secret)),
             max_age=limits.SESSION_SECONDS,
-            secure=_safe(request),
+            secure=_is_https(request),
             httponly=True,
             samesite="strict",
         )
@@ -102,26 +104,28 @@ class KeyLogin:
     async def leave(self, request: HttpRequest) -> Response:
         """End the session."""
         await form_of(request)
-        self._sessions.end(request.cookies.get(_name(request), ""))
+        self._sessions.end(request.cookies.get(_get_cookie_name(request), ""))
         answer = RedirectResponse("/login", 303)
-        answer.delete_cookie(_name(request), secure=_safe(request), httponly=True, samesite="strict")
+        answer.delete_cookie(_get_cookie_name(request), secure=_is_https(request), httponly=True, samesite="strict")
         return answer
 
-    def _page(self, request: HttpRequest, wanted: str, fault: str = "", status: int = 200) -> Response:
-        return rendering.page("login.html", status, fault=fault, next=_local(wanted), theme=theme_of(request))
+    def _render_login(self, request: HttpRequest, wanted: str, fault: str = "", status: int = 200) -> Response:
+        return rendering.page(
+            "login.html", status, fault=fault, next=_sanitize_redirect(wanted), theme=theme_of(request)
+        )
 
 
-def _safe(request: HttpRequest) -> bool:
+def _is_https(request: HttpRequest) -> bool:
     return request.url.scheme == "https"
 
 
-def _name(request: HttpRequest) -> str:
-    """Over TLS browsers hold a cookie of this name to this very host."""
-    return "__Host-cortex" if _safe(request) else "cortex"
+def _get_cookie_name(request: HttpRequest) -> str:
+    """Return the cookie name. Over TLS, the `__Host-` prefix makes browsers bind the cookie to this exact host."""
+    return "__Host-cortex" if _is_https(request) else "cortex"
 
 
-def _local(wanted: str) -> str:
-    """A path of this node, whatever was given."""
+def _sanitize_redirect(wanted: str) -> str:
+    """Return `wanted` if it is a path on this server, and otherwise "/"."""
     if not wanted.startswith("/") or wanted[1:2] in {"/", "\\"} or not wanted.isprintable() or not wanted.isascii():
         return "/"
     return wanted

@@ -1,4 +1,4 @@
-"""The pages of the menu: those that the caller may see, and that this memory has a use for."""
+"""The menu, which lists the pages that the caller may see and that are relevant to this database."""
 
 from collections.abc import Awaitable, Callable
 
@@ -18,7 +18,7 @@ async def _has_code(request: PageRequest) -> bool:
 
 
 async def _has_other_nodes(request: PageRequest) -> bool:
-    """Whether this is a member of a cluster, a device of a hub, or a hub with devices."""
+    """Check whether this is a cluster member, a hub's device, or a hub with devices."""
     settings = request.context.settings
     if settings.roster_path.exists() or settings.hub_file.exists():
         return True
@@ -30,7 +30,7 @@ async def _has_conflicts(request: PageRequest) -> bool:
 
 
 async def _has_other_keys(request: PageRequest) -> bool:
-    """Whether there is an API key besides the caller's own. The server page links to the keys in any case."""
+    """Check for API keys other than the caller's. The server page always links to the keys page."""
     keys = (await request.call(api_keys.ListKeys())).keys
     return any(key.id != request.context.caller.grant.key for key in keys)
 
@@ -43,7 +43,7 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
     ("/search", "Search", search.find, None),
     ("/activity", "Activity", read.list_facts, None),
     ("/graph", "Graph", graph.show, None),
-    # Its own operations need the same permission, and naming one would import code memory.
+    # Code operations need the same permission as this one, and referring to them would import code memory.
     ("/code", "Code", read.list_facts, _has_code),
     ("/agents", "Agents", agents.list_agents, None),
     ("/ledger", "Ledger", ledger.verify, None),
@@ -55,7 +55,7 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
 
 
 async def list_pages(request: PageRequest, current_path: str) -> list[tuple[str, str]]:
-    """The path and the name of each entry. The page that is open has one even if it is not in use."""
+    """Return the path and name of each menu entry. The current page is listed even if its feature is unused."""
     return [
         (path, name)
         for path, name, operation, is_in_use in _PAGES

@@ -1,4 +1,4 @@
-"""A preview of the briefing that the start hook gives to a new agent session. Nothing is recorded as told."""
+"""A preview of the briefing that the start hook gives a new agent session, without recording it as delivered."""
 
 from msgspec import structs
 
@@ -15,26 +15,26 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def preview_briefing(request: PageRequest, project: str) -> Briefing:
-    """Follow the start hook's steps. Only the hook knows the client, so the facts of the client's own files stay in."""
+    """Build the briefing as the start hook does, but keep facts from the client's own files, as no client is known."""
     ctx = request.context
     budget = min(ctx.settings.recall_tokens, limits.HOOK_RECALL_TOKENS)
     await ctx.semantic_index.link_before_read(embeds=False)
-    found = await request.call(SelectHookFacts(project=project, max_tokens=budget))
+    selected = await request.call(SelectHookFacts(project=project, max_tokens=budget))
     anchored, anchors = HookFacts(facts=[]), BriefingAnchors()
     if ctx.code.has_workspaces(ctx.settings):
         anchored = await request.call(SelectHookFacts(project=project, anchored=True))
     if records := stored.collect_records(anchored.facts):
         anchors.nearby = choose_nearby(anchored.facts, await load_code_jobs(ctx).select_nearby(records))
-    anchors.states = await check_facts(ctx, [*anchors.nearby, *found.facts])
+    anchors.states = await check_facts(ctx, [*anchors.nearby, *selected.facts])
     briefing = build_briefing(
-        anchors.attach_states(anchors.add_nearby(found.facts, frozenset(found.unvouched))),
+        anchors.attach_states(anchors.add_nearby(selected.facts, frozenset(selected.unvouched))),
         max_tokens=budget,
         now=ctx.now(),
-        apart=found.unvouched,
-        notes=found.notes + anchored.notes,
+        apart=selected.unvouched,
+        notes=selected.notes + anchored.notes,
         links=Arrangement(
-            facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
+            facts=[*anchored.facts, *selected.facts], later=anchored.later | selected.later, repeats=selected.repeats
         ),
-        unread=found.unread,
+        unread=selected.unread,
     )
     return structs.replace(briefing, text=escape_tags(briefing.text))

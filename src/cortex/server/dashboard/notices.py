@@ -17,7 +17,7 @@ class ActionFailure:
 
 @dataclass(frozen=True)
 class ActionNotice:
-    """A report on one action. `undo` has the values that take review decisions back."""
+    """A report on one action. `undo` holds the tokens for undoing review decisions."""
 
     summary: str
     notes: list[str] = field(default_factory=list)
@@ -26,7 +26,7 @@ class ActionNotice:
 
 
 class NoticeStore:
-    """Notices by random token, so that a link cannot put words on a page. Use it on one event loop."""
+    """Notices keyed by random token, so that a crafted link cannot inject text. Use it on one event loop."""
 
     def __init__(self) -> None:
         self._notices: OrderedDict[tuple[str | None, str], ActionNotice] = OrderedDict()

@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 
 async def show(request: PageRequest) -> Response:
-    """The overview of all projects that the caller may see. The briefing is for one of them."""
+    """Show an overview of all projects that the caller may access, and the briefing for one of them."""
     version = await _read_version(request)
     listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
     projects = [project for project in listed.projects if project.facts]
@@ -37,7 +37,7 @@ async def show(request: PageRequest) -> Response:
     return rendering.page(
         "overview.html",
         request=request,
-        # Search works without an embedder, and the server page says so.
+        # A missing embedder is not an alarm, since search still works. The server page reports it.
         alarms=[check for check in health.checks if check.status != "ok" and check.name != "embeddings"],
         projects=projects,
         project=project,
@@ -49,14 +49,14 @@ async def show(request: PageRequest) -> Response:
 
 
 def _choose_project(projects: list[ProjectSummary], current: str) -> str:
-    """The working directory's project if it has facts, else the one that changed last."""
+    """Return the working directory's project if it has facts, and otherwise the most recently changed one."""
     if not projects or any(project.name == current for project in projects):
         return current
     return max(projects, key=lambda project: (project.name != USER, project.changed_at or "")).name
 
 
 async def _read_version(request: PageRequest) -> list[int | None] | None:
-    """A value that changes with each commit to the caller's files; None if it is not known."""
+    """Return a value that changes with every commit to the caller's databases, or None if it is unknown."""
     versions = [ctx.database.version() for ctx in (await open_files(request.context)).contexts]
     return None if None in versions else versions
 
@@ -71,7 +71,7 @@ async def _count_waiting(request: PageRequest, version: object) -> ReviewQueue:
 
 
 async def _read_panel(reading: Awaitable[T]) -> T | CortexError:
-    """The content of one panel, or the error to show in it. The other panels matter most when a file is damaged."""
+    """Return a panel's content or its error, so that the other panels still load if the database is damaged."""
     try:
         return await reading
     except CortexError as error:

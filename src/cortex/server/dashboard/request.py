@@ -1,4 +1,4 @@
-"""One request of somebody who is signed in: what a page is made from."""
+"""The authenticated request that page handlers receive."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -26,7 +26,7 @@ R = TypeVar("R", bound=Struct)
 
 @dataclass(frozen=True)
 class PageRequest:
-    """Whose request it is, and what came with it. Fields that came twice count as they came last."""
+    """A signed-in caller's request. If a field is repeated, the last value wins."""
 
     app: App
     context: Context
@@ -36,12 +36,12 @@ class PageRequest:
     query: Mapping[str, str]
     form: Mapping[str, str]
     kept: SlowQueryCache
-    # The path and the name of each entry.
+    # The path and name of each menu entry.
     menu: Sequence[tuple[str, str]] = ()
     notices: NoticeStore = field(default_factory=NoticeStore)
 
     async def call(self, request: Request[R]) -> R:
-        """What an operation answers to this caller."""
+        """Call an operation as this caller."""
         return await self.app.call(request, context=self.context)
 
     async def lately(self, request: Request[R]) -> R:
@@ -49,30 +49,30 @@ class PageRequest:
         return await self.kept.answer(self.context.caller, request, self.call)
 
     def permit(self, operation: Operation) -> None:
-        """Raise Forbidden unless the key allows an operation."""
+        """Raise Forbidden unless the API key allows the operation."""
         permit(self.context.caller.grant, operation)
 
     def may(self, operation: Operation) -> bool:
-        """Whether the key allows an operation."""
+        """Check whether the API key allows the operation."""
         return permitted(self.context.caller.grant, operation)
 
     @property
     def is_local(self) -> bool:
-        """Whether this is the file's owner in `cortex ui`, and not an API key on a node."""
+        """Whether the caller is the database's owner in `cortex ui`, rather than an API key."""
         return self.context.caller.grant.key is None
 
     def asked(self, name: str) -> str | None:
-        """A field of the query with something in it."""
+        """Return a stripped query parameter, or None if it is missing or empty."""
         return self.query.get(name, "").strip() or None
 
     def chosen(self, name: str, *known: str) -> str:
-        """A field of the query that is one of a few words; the first of them unless it is."""
-        given = self.query.get(name)
-        return given if given in known else known[0]
+        """Return a query parameter if it is one of `known`, and otherwise the first of `known`."""
+        value = self.query.get(name)
+        return value if value in known else known[0]
 
 
 async def form_of(request: HttpRequest, bytes_max: int = FORM_BYTES_MAX) -> dict[str, str]:
-    """The fields of a form that was posted from our own pages. Raises Forbidden for those of others."""
+    """Read a posted form. Raises Forbidden if it does not come from the dashboard's own pages."""
     check_origin(request)
     parts, size = [], 0
     async for part in request.stream():
@@ -83,20 +83,22 @@ async def form_of(request: HttpRequest, bytes_max: int = FORM_BYTES_MAX) -> dict
     try:
         return dict(parse_qsl(b"".join(parts).decode(), keep_blank_values=True, max_num_fields=100))
     except ValueError as error:
-        raise Invalid(f"the form cannot be read ({error})", "send it from its page") from None
+        raise Invalid(f"the form cannot be read ({error})", "submit it from its page") from None
 
 
 def check_origin(request: HttpRequest) -> None:
-    """Raise Forbidden unless a browser says that the request comes from a page of this very node.
+    """Raise Forbidden unless the browser reports that the request comes from this server's own origin.
 
-    The cookie's SameSite=Strict keeps other sites out already, but not other ports and names of the same one.
+    The cookie's SameSite=Strict already blocks other sites, but not other ports or subdomains of the same site.
     """
     origin, site = request.headers.get("origin", ""), request.headers.get("sec-fetch-site", "same-origin")
     if site != "same-origin" or origin.partition("://")[2] != request.headers.get("host", "-"):
-        raise Forbidden("the request does not come from a page of this node", "use the buttons of its pages")
+        raise Forbidden(
+            "the request does not come from this server's dashboard", "use the buttons on the dashboard's pages"
+        )
 
 
 def theme_of(request: HttpRequest) -> str:
-    """Light or dark where the reader chose one; else their system decides."""
+    """Return the chosen theme, "light" or "dark", or "" to follow the system setting."""
     chosen = request.cookies.get("theme", "")
     return chosen if chosen in {"light", "dark"} else ""

@@ -1,4 +1,4 @@
-"""The review queue: up to ten items of one kind at a time, decided by keys or buttons."""
+"""The review queue page, which shows up to ten items of one kind to decide by keyboard or buttons."""
 
 from dataclasses import dataclass
 from itertools import takewhile
@@ -33,7 +33,7 @@ _OFFSET_DIGITS_MAX = 6
 
 @dataclass(frozen=True)
 class QueuePage:
-    """Items of one kind. `offset` counts the items of that kind before them, which were skipped."""
+    """A page of items of one kind. `offset` is the number of earlier items of that kind that were skipped."""
 
     queue: ReviewQueue
     items: list[ReviewItem]
@@ -46,12 +46,12 @@ class QueuePage:
 
     @property
     def project(self) -> str | None:
-        """The project of the page's facts, if they all have the same."""
+        """The project of the page's facts, or None if they belong to several."""
         names = {entry.fact.project for item in self.items for entry in item.facts}
         return names.pop() if len(names) == 1 else None
 
     def list_ids(self, action: str) -> list[str]:
-        """The ids of the items that have an action."""
+        """Return the IDs of the items that offer this action."""
         return [item.id for item in self.items if any(one.name == action for one in item.actions)]
 
 
@@ -80,7 +80,7 @@ async def act(request: PageRequest) -> Response:
         return await show(request, error)
     notice = _summarize(outcome, request.form["action"])
     if wants_json:
-        return JSONResponse(_describe(outcome, notice))
+        return JSONResponse(_build_json_reply(outcome, notice))
     if notice.failures and "content" in request.form:
         return await show(request, Invalid(notice.failures[0].message))  # keeps the text that was typed
     place = {name: request.asked(name) for name in ("project", "before", "kind", "offset")}
@@ -91,7 +91,7 @@ async def _read_page(request: PageRequest) -> QueuePage:
     """Read the page at `kind` and `offset`. If that kind has no more items, go on to the next one."""
     kind, offset = request.asked("kind"), request.asked("offset") or "0"
     if kind not in {None, *KINDS} or not (offset.isascii() and offset.isdigit() and len(offset) <= _OFFSET_DIGITS_MAX):
-        raise Invalid("the address names no page of the review queue", "open Review from the menu")
+        raise Invalid("the URL does not identify a page of the review queue", "open Review from the menu")
     if kind is None:
         return await _read_items(request, KINDS, 0)
     position = KINDS.index(kind)
@@ -118,10 +118,10 @@ async def _read_items(request: PageRequest, kinds: tuple[ReviewKind, ...], offse
 
 
 def _read_decision(request: PageRequest) -> DecideReview | UndoReview:
-    """The form has the items, or the decisions to undo, in fields named `id0`, `id1` and so on."""
+    """Read the items to decide, or the decisions to undo, from the form fields `id0`, `id1` and so on."""
     ids = [value for name, value in request.form.items() if name.startswith("id")]
     if not ids:
-        raise Invalid("the form names no item", "use the buttons of the page")
+        raise Invalid("the form contains no items", "use the buttons on the page")
     action: Any = request.form.get("action", "")
     if action == "undo":
         return UndoReview(decisions=ids)
@@ -147,13 +147,13 @@ def _summarize(outcome: ReviewOutcome, action: str) -> ActionNotice:
 
 
 def _find_label(item_id: str, action: str) -> str:
-    """The words for an action that an item took. They depend on its kind, with which its id begins."""
+    """Return an action's label, which depends on the item's kind. The kind is the prefix of the item ID."""
     kind = next(kind for kind in KINDS if item_id.strip().startswith(f"{kind}-"))
     return next(one.label for one in ACTIONS[kind] if one.name == action)
 
 
-def _describe(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:
-    """The reply to the script. Invisible characters are written out, as on every page."""
+def _build_json_reply(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str, object]:
+    """Build the reply for the page's script, with invisible characters revealed as on every page."""
     return {
         "summary": rendering.plain(notice.summary),
         "notes": [rendering.plain(note) for note in notice.notes],

@@ -1,4 +1,4 @@
-"""Every path of the dashboard, who may ask for it, and what all answers have in common."""
+"""The dashboard's routes, sign-in checks and common response headers."""
 
 import asyncio
 import logging
@@ -51,7 +51,7 @@ from cortex.server.request_info import request_info
 
 logger = logging.getLogger("cortex.dashboard.site_map")
 
-Shown = Callable[[PageRequest], Awaitable[Response]]
+PageHandler = Callable[[PageRequest], Awaitable[Response]]
 
 _POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self';"
@@ -61,7 +61,7 @@ _HEADERS = {
     "content-security-policy": _POLICY,
     "x-content-type-options": "nosniff",
     "x-frame-options": "DENY",
-    # Without one, browsers would not say from which page of ours a form comes.
+    # With a stricter policy, browsers would not send the origin of our own forms.
     "referrer-policy": "same-origin",
     "cross-origin-opener-policy": "same-origin",
     "cross-origin-resource-policy": "same-origin",
@@ -81,7 +81,7 @@ class DashboardRoutes:
         self._notices = NoticeStore()
         self._login = login
         ledger = ledger_page.LedgerPage()
-        shown: tuple[tuple[str, str, Shown], ...] = (
+        shown: tuple[tuple[str, str, PageHandler], ...] = (
             ("GET", "/", overview_page.show),
             ("GET", "/server", partial(server_page.show, load)),
             ("GET", "/search", search_page.show),
@@ -100,10 +100,10 @@ class DashboardRoutes:
             ("GET", "/ledger", ledger.show),
             ("POST", "/ledger/verify", ledger.verify),
             ("GET", "/graph", graph_page.show),
-            ("GET", "/code", partial(_answer_about_code, "GET")),
-            ("GET", "/code/{workspace}", partial(_answer_about_code, "GET")),
-            ("GET", "/code/{workspace}/{page}", partial(_answer_about_code, "GET")),
-            ("POST", "/code/{workspace}/{page}", partial(_answer_about_code, "POST")),
+            ("GET", "/code", partial(_serve_code_page, "GET")),
+            ("GET", "/code/{workspace}", partial(_serve_code_page, "GET")),
+            ("GET", "/code/{workspace}/{page}", partial(_serve_code_page, "GET")),
+            ("POST", "/code/{workspace}/{page}", partial(_serve_code_page, "POST")),
             ("GET", "/cluster", cluster_pages.show_cluster),
             ("GET", "/conflicts", cluster_pages.show_conflicts),
             ("POST", "/conflicts", cluster_pages.settle_conflict),
@@ -113,19 +113,19 @@ class DashboardRoutes:
         )
         self._router = Router(
             [
-                Route("/assets/{name}", _asset),
+                Route("/assets/{name}", _serve_asset),
                 Route("/login", self._login.show, methods=["GET"]),
                 Route("/login", self._login.enter, methods=["POST"]),
                 Route("/logout", self._login.leave, methods=["POST"]),
-                Route("/theme", _theme, methods=["POST"]),
-                *(Route(path, self._for_signed_in(page), methods=[method]) for method, path, page in shown),
+                Route("/theme", _set_theme, methods=["POST"]),
+                *(Route(path, self._require_sign_in(page), methods=[method]) for method, path, page in shown),
             ],
-            default=_nowhere,
+            default=_raise_not_found,
             redirect_slashes=False,
         )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def guarded(message: Message) -> None:
+        async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
                 for name, value in _HEADERS.items():
@@ -136,19 +136,19 @@ class DashboardRoutes:
         request_info(scope).route = "dashboard"
         try:
             await self._login.check(HttpRequest(scope))
-            await self._router(scope, receive, guarded)
+            await self._router(scope, receive, send_with_headers)
         except HTTPException as error:
-            fault = CortexError(error.detail, "use the links and buttons of the pages")
-            await _failed(scope, fault, error.status_code)(scope, receive, guarded)
+            fault = CortexError(error.detail, "use the dashboard's links and buttons")
+            await _render_error(scope, fault, error.status_code)(scope, receive, send_with_headers)
         except CortexError as error:
-            await _failed(scope, error, status_of(error))(scope, receive, guarded)
-        except Exception:  # whatever a page raises is logged here, and the reader told that it failed
+            await _render_error(scope, error, status_of(error))(scope, receive, send_with_headers)
+        except Exception:  # log any page error and show a generic error page
             logger.exception("a page failed")
-            fault = Internal("this page could not be made", "the node's log has the details")
-            await _failed(scope, fault, 500)(scope, receive, guarded)
+            fault = Internal("this page failed to load", "the server's log has the details")
+            await _render_error(scope, fault, 500)(scope, receive, send_with_headers)
 
-    def _for_signed_in(self, page: Shown) -> Callable[[HttpRequest], Awaitable[Response]]:
-        """A page for those who are signed in; others are led to the login page and back."""
+    def _require_sign_in(self, page: PageHandler) -> Callable[[HttpRequest], Awaitable[Response]]:
+        """Wrap a page so that callers without a session are sent to the login page and then back."""
 
         async def answer(request: HttpRequest) -> Response:
             if request.method == "POST":
@@ -181,36 +181,36 @@ class DashboardRoutes:
 
 
 async def _ask_to_sign_in(request: HttpRequest, *, takes_text: bool) -> Response:
-    """Redirect to the login page. A form with typed text gets that text back instead, or it would be lost."""
+    """Redirect to the login page. If the form contained typed text, show that text instead so it is not lost."""
     here = request.url.path + (f"?{request.url.query}" if request.url.query else "")
     form: dict[str, str] = {}
     if takes_text:
-        with suppress(TooLarge, Invalid):  # the smaller limit, because anybody can send this request
+        with suppress(TooLarge, Invalid):  # uses the smaller size limit, as the caller is unauthenticated
             form = await form_of(request)
     if (form.get("content") or form.get("reason")) and form.get("reply") != "json":
         return rendering.page("session_ended.html", 401, form=form, next=here, theme=theme_of(request))
     return RedirectResponse(rendering.link("login", next=here if request.method == "GET" else ""), 303)
 
 
-async def _answer_about_code(method: str, request: PageRequest) -> Response:
-    await asyncio.to_thread(load_operations)  # most of the importing, which would hold up the event loop
-    from cortex.server.dashboard.code import pages  # a node that shows no page of code memory imports none of it
+async def _serve_code_page(method: str, request: PageRequest) -> Response:
+    await asyncio.to_thread(load_operations)  # does most of the importing, off the event loop
+    from cortex.server.dashboard.code import pages  # imported late so that code memory loads only when needed
 
     return await pages.answer_request(method, request)
 
 
-async def _asset(request: HttpRequest) -> Response:
+async def _serve_asset(request: HttpRequest) -> Response:
     name = request.path_params["name"]
     if name not in ASSETS:
-        raise NotFound("there is no such file", "")
+        raise NotFound("file not found", "")
     kind = rendering.KINDS[name[name.rindex(".") :]]
-    # The address changes with the file.
+    # A versioned URL changes with the file's content, so it can be cached indefinitely.
     lasting = {"cache-control": "public, max-age=31536000, immutable"} if request.query_params.get("v") else {}
     return Response(rendering.asset(name), media_type=kind, headers=lasting)
 
 
-async def _theme(request: HttpRequest) -> Response:
-    """Remember light or dark in a cookie, and go back to where the button was."""
+async def _set_theme(request: HttpRequest) -> Response:
+    """Store the theme in a cookie and redirect to the previous page."""
     chosen = (await form_of(request)).get("theme")
     back = request.headers.get("referer", "")
     where = back.partition("://")[2].partition("/")
@@ -221,11 +221,11 @@ async def _theme(request: HttpRequest) -> Response:
     return answer
 
 
-async def _nowhere(scope: Scope, receive: Receive, send: Send) -> None:
-    raise NotFound("there is no such page", "the overview leads to those there are")
+async def _raise_not_found(scope: Scope, receive: Receive, send: Send) -> None:
+    raise NotFound("page not found", "go back to the overview")
 
 
-def _failed(scope: Scope, error: CortexError, status: int) -> Response:
+def _render_error(scope: Scope, error: CortexError, status: int) -> Response:
     request_info(scope).error = error.kind
     page_request: Any = scope.get("state", {}).get("page_request")
     return rendering.page("error.html", status, error=error, request=page_request, theme=theme_of(HttpRequest(scope)))

@@ -1,4 +1,4 @@
-"""Search: facts as they are, as they were, and as they were believed to be."""
+"""The search page, with sliders for valid time and recorded time."""
 
 import math
 import re
@@ -24,13 +24,13 @@ from cortex.server.dashboard.request import PageRequest
 _SHOWN = 20
 _BARS = 72
 
-# A time without an offset is meant in UTC, as all times are shown.
+# A time without an offset is read as UTC, which is how all times are displayed.
 _NAIVE = re.compile(r"(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d)(:\d\d)?)?(?: UTC)?", re.ASCII)
 
 
 @dataclass(frozen=True)
 class Excerpt:
-    """A fact in a list: its text in pieces, with whether each is highlighted."""
+    """A listed fact, with its text as (is highlighted, piece) pairs."""
 
     fact: Fact
     pieces: list[tuple[bool, str]]
@@ -39,7 +39,7 @@ class Excerpt:
 
 @dataclass(frozen=True)
 class Listing:
-    """What was found. `next` leads to more."""
+    """A page of results. `next` is the cursor of the next page."""
 
     rows: list[Excerpt]
     notes: list[str]
@@ -48,7 +48,7 @@ class Listing:
 
 @dataclass(frozen=True)
 class Slider:
-    """The times to choose from, in seconds since 1970, and how many facts began to be true over them."""
+    """A time slider's range in Unix seconds, with a histogram of the times at which facts became valid."""
 
     first: int
     last: int
@@ -61,14 +61,14 @@ class Slider:
 
 
 async def show(request: PageRequest) -> Response:
-    """What fits a query, or without one the facts that changed last, at the times on the sliders."""
+    """Show search results, or the most recently changed facts if there is no query, at the selected times."""
     found, fault = Listing([], []), None
     at = {name: request.asked(name) for name in ("as_of", "known_at")}
     try:
-        at = {name: None if given is None else instant(given) for name, given in at.items()}
-        found = await _found(request, _asked(request, at))
+        at = {name: None if given is None else parse_time(given) for name, given in at.items()}
+        found = await _find_facts(request, _build_filters(request, at))
     except CortexError as error:
-        fault = error  # told beside the form, in which it is mended
+        fault = error  # shown next to the form
         at = dict.fromkeys(at)
     every = request.asked("project") is None
     days = await request.lately(CountDays(project=request.asked("project"), all_projects=every))
@@ -77,22 +77,22 @@ async def show(request: PageRequest) -> Response:
         400 if fault else 200,
         request=request,
         projects=(await request.lately(ListProjects())).projects,
-        slider=_slider(days.days, request.context.now()),
+        slider=_build_slider(days.days, request.context.now()),
         at=at,
         found=found,
         fault=fault,
     )
 
 
-def instant(given: str) -> str:
-    """A time as people write it, in stored form. Raises Invalid."""
-    if plain := _NAIVE.fullmatch(given):
+def parse_time(text: str) -> str:
+    """Convert a user-entered time to canonical form. Raises Invalid."""
+    if plain := _NAIVE.fullmatch(text):
         day, clock, seconds = plain.groups()
-        given = f"{day}T{clock or '00:00'}{seconds or ':00'}Z"
-    return Instant.resolve(given, times.now())
+        text = f"{day}T{clock or '00:00'}{seconds or ':00'}Z"
+    return Instant.resolve(text, times.now())
 
 
-def _asked(request: PageRequest, at: dict[str, str | None]) -> dict[str, Any]:
+def _build_filters(request: PageRequest, at: dict[str, str | None]) -> dict[str, Any]:
     project = request.asked("project")
     return {
         "project": project,
@@ -103,19 +103,19 @@ def _asked(request: PageRequest, at: dict[str, str | None]) -> dict[str, Any]:
     }
 
 
-async def _found(request: PageRequest, asked: dict[str, Any]) -> Listing:
+async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
     query = request.asked("q")
     if query is None:
-        page = await request.call(ListFacts(limit=_SHOWN, cursor=request.asked("cursor"), **asked))
+        page = await request.call(ListFacts(limit=_SHOWN, cursor=request.asked("cursor"), **filters))
         return Listing([Excerpt(fact, [(False, fact.content)]) for fact in page.facts], [], page.next)
     mode: Any = request.chosen("mode", "hybrid", "text", "semantic", "deep")
-    result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **asked))
+    result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))
     rows = [Excerpt(hit.fact, rendering.highlighted(hit.snippet, hit.highlights), hit.later) for hit in result.hits]
     return Listing(rows, [result.period.describe(), *result.notes] if result.period else result.notes)
 
 
-def _slider(days: Iterable[DayCount], now: str) -> Slider | None:
-    """None where there is nothing to choose from yet."""
+def _build_slider(days: Iterable[DayCount], now: str) -> Slider | None:
+    """Build the slider, or return None if there are no past facts."""
     known = [(f"{found.day}T00:00:00.000000Z", found.facts) for found in days]
     past = [(day, facts) for day, facts in known if times.is_stored(day) and day < now]
     if not past:
@@ -124,8 +124,8 @@ def _slider(days: Iterable[DayCount], now: str) -> Slider | None:
     heights = [0] * _BARS
     for day, facts in past:
         heights[min(_BARS - 1, int(scale.place(day) * _BARS / 100))] += facts
-    # A logarithm, so that a day with few facts is seen beside one with many.
-    most = math.log1p(max(heights))
-    bars = [(100 * n / _BARS, 100 * math.log1p(count) / most) for n, count in enumerate(heights) if count]
+    # Use a logarithmic scale, so that days with few facts stay visible next to busy ones.
+    tallest = math.log1p(max(heights))
+    bars = [(100 * n / _BARS, 100 * math.log1p(count) / tallest) for n, count in enumerate(heights) if count]
     first = times.micros(past[0][0]) // 1_000_000
     return Slider(first, times.micros(now) // 1_000_000, bars, 100 / _BARS)

@@ -13,7 +13,7 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show(load: LoadSampler, request: PageRequest) -> Response:
-    """Statistics and health, with links to the pages that the menu shows only when they are in use."""
+    """Show statistics and health, with links to the pages that the menu hides while they are unused."""
     return rendering.page(
         "server.html",
         request=request,

@@ -1,4 +1,4 @@
-"""Who is signed in to the dashboard, and how often somebody tried in vain."""
+"""Dashboard sessions, and rate limiting of failed sign-ins."""
 
 import hashlib
 import secrets
@@ -19,7 +19,7 @@ LOGIN_ADDRESSES_MAX = 1_000
 
 @dataclass
 class _Session:
-    """What is kept of one: the digest of its key, never the key. Times by a clock that only runs forward."""
+    """A session's API key digest (never the key itself) and its monotonic timestamps."""
 
     key: bytes
     since: float
@@ -27,69 +27,67 @@ class _Session:
 
 
 class Sessions:
-    """Sessions by the digest of their cookie. The oldest one ends where there are SESSIONS_MAX."""
+    """Sessions keyed by the digest of their cookie. Beyond SESSIONS_MAX, the oldest is evicted."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._held: OrderedDict[bytes, _Session] = OrderedDict()
+        self._sessions: OrderedDict[bytes, _Session] = OrderedDict()
 
     def begin(self, key: bytes) -> str:
-        """A new session of the key with this digest. Returns its cookie."""
+        """Start a session for the API key with this digest, and return its cookie."""
         cookie, now = secrets.token_urlsafe(32), self._clock()
-        self._held[_digest(cookie)] = _Session(key, now, now)
-        while len(self._held) > SESSIONS_MAX:
-            self._held.popitem(last=False)
+        self._sessions[_hash_cookie(cookie)] = _Session(key, now, now)
+        while len(self._sessions) > SESSIONS_MAX:
+            self._sessions.popitem(last=False)
         return cookie
 
     def key(self, cookie: str, *, present: bool) -> bytes | None:
-        """The digest of the key that a session is of; None once it has ended.
+        """Return the digest of a session's API key, or None if the session has ended.
 
-        `present` says that a person did something: a page that refreshes itself keeps no session alive.
+        `present` means that a person made the request. Automatic refreshes do not keep a session alive.
         """
-        found, now = self._held.get(_digest(cookie)), self._clock()
-        if found is None:
+        session, now = self._sessions.get(_hash_cookie(cookie)), self._clock()
+        if session is None:
             return None
-        if now - found.used > SESSION_IDLE_SECONDS or now - found.since > limits.SESSION_SECONDS:
+        if now - session.used > SESSION_IDLE_SECONDS or now - session.since > limits.SESSION_SECONDS:
             self.end(cookie)
             return None
         if present:
-            found.used = now
-        return found.key
+            session.used = now
+        return session.key
 
     def end(self, cookie: str) -> None:
-        """End a session, if there is one."""
-        self._held.pop(_digest(cookie), None)
+        self._sessions.pop(_hash_cookie(cookie), None)
 
 
-def _digest(cookie: str) -> bytes:
+def _hash_cookie(cookie: str) -> bytes:
     return hashlib.sha256(cookie.encode("utf-8", "surrogatepass")).digest()
 
 
 class LoginAttempts:
-    """How many keys that were none came from an address in the last LOGINS_FAILED_SECONDS."""
+    """The failed sign-ins from each address in the last LOGINS_FAILED_SECONDS."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._failed: OrderedDict[str, list[float]] = OrderedDict()
 
     def check(self, address: str) -> None:
-        """Raise RateLimited where there were too many."""
-        recent = self._recent(address)
+        """Raise RateLimited if the address has failed too often."""
+        recent = self._list_recent_failures(address)
         if len(recent) >= LOGINS_FAILED_MAX:
             wait = LOGINS_FAILED_SECONDS - (self._clock() - recent[0])
             raise RateLimited(
-                f"{LOGINS_FAILED_MAX} keys from your address were not valid",
+                f"too many failed sign-ins: {LOGINS_FAILED_MAX} invalid keys from your address",
                 f"try again in {int(wait) + 1} seconds",
                 retry_after_ms=int(wait * 1000) + 1,
             )
 
     def failed(self, address: str) -> None:
-        """Note one that was none."""
-        self._failed[address] = [*self._recent(address), self._clock()]
+        self._failed[address] = [*self._list_recent_failures(address), self._clock()]
         self._failed.move_to_end(address)
         while len(self._failed) > LOGIN_ADDRESSES_MAX:
             self._failed.popitem(last=False)
 
-    def _recent(self, address: str) -> list[float]:
+    def _list_recent_failures(self, address: str) -> list[float]:
         since = self._clock() - LOGINS_FAILED_SECONDS
         return [at for at in self._failed.get(address, []) if at > since]

@@ -1,4 +1,4 @@
-"""Answers that may be a little old, so that figures which take long to count are not counted for every look at them."""
+"""A short-lived cache for statistics that are too slow to compute on every page view."""
 
 import time
 from collections import OrderedDict
@@ -12,19 +12,19 @@ from cortex.ops.context import Caller
 from cortex.ops.operation import Request
 
 LATELY_TIMES = 30
-LATELY_MAX = 200
-# Even with no commit an answer ages: facts expire, and cited code changes.
+ENTRIES_MAX = 200
+# Results go stale even without a commit, because facts expire and cited code changes.
 UNCHANGED_SECONDS = 60
 
 R = TypeVar("R", bound=Struct)
 
 
 class SlowQueryCache:
-    """Gives an answer again for LATELY_TIMES as long as it took to make. To be used on one event loop."""
+    """A cache that reuses a result for REUSE_FACTOR times as long as it took to compute. Use it on one event loop."""
 
     def __init__(self) -> None:
-        # By what was asked and by what its caller may see: when it is too old, the answer, its time and its version.
-        self._held: OrderedDict[tuple[Any, ...], tuple[float, Any, float, object]] = OrderedDict()
+        # Maps a request and the caller's access to the expiry, result, creation time and data version.
+        self._entries: OrderedDict[tuple[Any, ...], tuple[float, Any, float, object]] = OrderedDict()
 
     async def answer(
         self, caller: Caller, request: Request[R], ask: Callable[[Request[R]], Awaitable[R]], version: object = None
@@ -35,15 +35,15 @@ class SlowQueryCache:
         """
         grant = caller.grant
         key = (type(request), msgspec.msgpack.encode(request), caller.project, grant.scope, grant.reach)
-        until, found, made_at, made_from = self._held.get(key, (0.0, None, 0.0, None))
+        until, result, made_at, made_from = self._entries.get(key, (0.0, None, 0.0, None))
         started = time.monotonic()
         is_unchanged = version is not None and version == made_from and started < made_at + UNCHANGED_SECONDS
         if started >= until and not is_unchanged:
-            found = await ask(request)
+            result = await ask(request)
             now = time.monotonic()
-            self._held[key] = now + LATELY_TIMES * (now - started), found, now, version
-            self._held.move_to_end(key)
-            while len(self._held) > LATELY_MAX:
-                self._held.popitem(last=False)
-        answer: R = found
+            self._entries[key] = now + LATELY_TIMES * (now - started), result, now, version
+            self._entries.move_to_end(key)
+            while len(self._entries) > ENTRIES_MAX:
+                self._entries.popitem(last=False)
+        answer: R = result
         return answer

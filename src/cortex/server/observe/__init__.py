@@ -1,1 +1,1 @@
-"""How a node is watched: log, request ids, traces."""
+"""Server observability: logs, request IDs and traces."""

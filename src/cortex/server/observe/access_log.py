@@ -1,6 +1,6 @@
-"""The access log: a line for each request, and for many requests a second a line that counts the others.
+"""The access log: one line per request up to a rate limit, and a summary line for the rest.
 
-A line costs as much as several answers that were kept, so that a busy node lists only some of those that went well.
+A log line costs as much as several cached responses, so a busy server logs only some successful requests.
 """
 
 import logging
@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from cortex.server.request_info import RequestInfo
 
-# What is beyond these is counted in a line.
+# Requests beyond these rates are only counted, in a summary line.
 ACCESS_LINES_PER_SECOND = 20
 ACCESS_FAILED_LINES_PER_SECOND = 1_000
 
@@ -17,44 +17,44 @@ logger = logging.getLogger("cortex.serving.access")
 
 
 class AccessLog:
-    """To be used on one event loop."""
+    """A rate-limited access log. Use it on one event loop."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._second = 0
-        # Of requests that went well, and of those that failed.
-        self._listed = [0, 0]
-        self._most = (ACCESS_LINES_PER_SECOND, ACCESS_FAILED_LINES_PER_SECOND)
+        # The counts for the current second: successful requests, then failed ones.
+        self._counts = [0, 0]
+        self._limits = (ACCESS_LINES_PER_SECOND, ACCESS_FAILED_LINES_PER_SECOND)
 
-    def note(self, seen: RequestInfo) -> None:
-        """List a request that was answered. Never its path, query or body: those belong to whoever sent them."""
-        failed = seen.status >= 400
-        level = logging.ERROR if seen.status >= 500 else logging.WARNING if failed else logging.INFO
+    def note(self, info: RequestInfo) -> None:
+        """Log a completed request. The path, query and body are never logged, since they may be private."""
+        failed = info.status >= 400
+        level = logging.ERROR if info.status >= 500 else logging.WARNING if failed else logging.INFO
         if not logger.isEnabledFor(level):
             return
         if (second := int(self._clock())) != self._second:
             self.finish()
             self._second = second
-        self._listed[failed] += 1
-        if self._listed[failed] > self._most[failed]:
+        self._counts[failed] += 1
+        if self._counts[failed] > self._limits[failed]:
             return
-        told = {
-            "request": seen.id,
-            "method": seen.method,
-            "route": seen.route,
-            "status": seen.status,
-            "ms": round(seen.seconds * 1000, 2),
-            "bytes": seen.bytes,
-            "key": seen.key,
-            "error": seen.error,
-            "trace": seen.trace,
+        fields = {
+            "request": info.id,
+            "method": info.method,
+            "route": info.route,
+            "status": info.status,
+            "ms": round(info.seconds * 1000, 2),
+            "bytes": info.bytes,
+            "key": info.key,
+            "error": info.error,
+            "trace": info.trace,
         }
-        logger.log(level, "request", extra=told)
+        logger.log(level, "request", extra=fields)
 
     def finish(self) -> None:
-        """Say how many requests of the last second were not listed."""
+        """Log how many requests of the last second were omitted."""
         for failed, level in ((0, logging.INFO), (1, logging.WARNING)):
-            if (more := self._listed[failed] - self._most[failed]) > 0:
-                # Of no request: not even of the one after which it is told.
+            if (more := self._counts[failed] - self._limits[failed]) > 0:
+                # Clear `request`, so that the summary is not attributed to the request that triggered it.
                 logger.log(level, "more requests", extra={"count": more, "failed": bool(failed), "request": None})
-            self._listed[failed] = 0
+            self._counts[failed] = 0

@@ -1,4 +1,4 @@
-"""Round the whole site: each request gets its id, is counted and timed, and has its line in the log."""
+"""Middleware that gives each request an ID, and counts, times and logs it."""
 
 from time import perf_counter
 
@@ -11,12 +11,12 @@ from cortex.server.request_info import CLIENT_LEFT, CURRENT, RequestInfo, reques
 
 
 class RequestObserver:
-    """Wraps the site. To be used on one event loop."""
+    """The outermost ASGI middleware. Use it on one event loop."""
 
     def __init__(self, site: ASGIApp, access: AccessLog) -> None:
         self._site = site
         self._access = access
-        # Bounded, since routes and methods are ours, and no status has more than three digits.
+        # This stays bounded, because routes, methods and status codes all come from fixed sets.
         self._series: dict[tuple[str, str, int], tuple[metrics.MetricValue, metrics.Distribution]] = {}
         self._answering = 0
         metrics.IN_FLIGHT.labels().follow(lambda: self._answering)
@@ -25,68 +25,68 @@ class RequestObserver:
         if scope["type"] == "lifespan":
             await self._site(scope, receive, send)
             return
-        seen = request_info(scope)
-        CURRENT.set(seen)
+        info = request_info(scope)
+        CURRENT.set(info)
         if scope["type"] == "websocket":
-            await self._socket(seen, scope, receive, send)
+            await self._observe_websocket(info, scope, receive, send)
             return
 
-        async def sending(message: Message) -> None:
+        async def send_with_request_id(message: Message) -> None:
             if message["type"] == "http.response.start":
-                seen.status = message["status"]
-                # A copy: an answer that is kept may be sent from the same message again.
-                headers = [*message.get("headers", ()), (b"x-request-id", seen.id.encode())]
+                info.status = message["status"]
+                # Copy the message, because a cached response may reuse it.
+                headers = [*message.get("headers", ()), (b"x-request-id", info.id.encode())]
                 message = {**message, "headers": headers}
             else:
-                seen.bytes += len(message.get("body", b""))
+                info.bytes += len(message.get("body", b""))
             await send(message)
 
         started = perf_counter()
         self._answering += 1
         try:
-            await self._site(scope, receive, sending)
+            await self._site(scope, receive, send_with_request_id)
         except ClientDisconnect:
-            seen.status = CLIENT_LEFT
+            info.status = CLIENT_LEFT
         except BaseException:
-            # Also where an answer had begun: its client never gets the end of it.
-            seen.status = 500
+            # Record 500 even if the response had started, since the client never receives the end of it.
+            info.status = 500
             raise
         finally:
             self._answering -= 1
-            seen.seconds = perf_counter() - started
-            self._count(seen)
-            self._access.note(seen)
+            info.seconds = perf_counter() - started
+            self._record_metrics(info)
+            self._access.note(info)
 
-    async def _socket(self, seen: RequestInfo, scope: Scope, receive: Receive, send: Send) -> None:
-        """A WebSocket counts once it ends. It lasts as long as its client likes: that is no duration of an answer."""
-        seen.method, seen.status = "websocket", 403
+    async def _observe_websocket(self, info: RequestInfo, scope: Scope, receive: Receive, send: Send) -> None:
+        """Count a WebSocket when it closes. Its duration is up to the client, so it is not recorded as latency."""
+        info.method, info.status = "websocket", 403
         started = perf_counter()
 
-        async def sending(message: Message) -> None:
+        async def send_and_count(message: Message) -> None:
             if message["type"] == "websocket.accept":
-                seen.status = 101
+                info.status = 101
             elif message["type"] == "websocket.http.response.start":
-                seen.status = message["status"]
-            seen.bytes += len(message.get("bytes") or message.get("text") or "")
+                info.status = message["status"]
+            info.bytes += len(message.get("bytes") or message.get("text") or "")
             await send(message)
 
         try:
-            await self._site(scope, receive, sending)
+            await self._site(scope, receive, send_and_count)
         except BaseException:
-            seen.status = 500
+            info.status = 500
             raise
         finally:
-            seen.seconds = perf_counter() - started
-            metrics.REQUESTS.labels(seen.route, seen.method, str(seen.status)).inc()
-            self._access.note(seen)
+            info.seconds = perf_counter() - started
+            metrics.REQUESTS.labels(info.route, info.method, str(info.status)).inc()
+            self._access.note(info)
 
-    def _count(self, seen: RequestInfo) -> None:
-        place = seen.route, seen.method, seen.status
+    def _record_metrics(self, info: RequestInfo) -> None:
+        place = info.route, info.method, info.status
         series = self._series.get(place)
         if series is None:
-            answered = metrics.REQUESTS.labels(seen.route, seen.method, str(seen.status))
-            series = self._series[place] = answered, metrics.REQUEST_SECONDS.labels(seen.route, seen.method)
+            answered = metrics.REQUESTS.labels(info.route, info.method, str(info.status))
+            series = self._series[place] = answered, metrics.REQUEST_SECONDS.labels(info.route, info.method)
         series[0].inc()
-        series[1].observe(seen.seconds)
-        if seen.error is not None:
-            metrics.ERRORS.labels(seen.error).inc()
+        series[1].observe(info.seconds)
+        if info.error is not None:
+            metrics.ERRORS.labels(info.error).inc()

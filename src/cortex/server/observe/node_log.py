@@ -1,6 +1,6 @@
-"""A node's log: what any part of Cortex or of the server logs, one line each, as text or JSON on standard error.
+"""The server log, written to standard error as one line of text or JSON per record.
 
-Lines are written by a thread of their own, so that no request waits for whoever reads them.
+A background thread writes the lines, so that a slow log reader never blocks a request.
 """
 
 import importlib
@@ -19,45 +19,45 @@ from cortex.settings import Settings
 LOG_LINES_WAITING_MAX = 10_000
 LOG_STOP_SECONDS = 2
 
-# What others log below this may hold URLs with their queries, or whole messages of a WebSocket.
+# Below this level, third-party libraries may log URLs with their queries, or whole WebSocket messages.
 _LEVEL_OF_OTHERS = logging.WARNING
 
 
 @contextmanager
 def log_to(settings: Settings, stream: TextIO | None = None) -> Iterator[None]:
-    """Write the log to `stream`, else to standard error, until the end of the block."""
+    """Write the log to `stream`, or to standard error, until the context exits."""
     output = logging.StreamHandler(sys.stderr if stream is None else stream)
-    output.setFormatter(_Lines(settings.log_format))
+    output.setFormatter(_LazyFormatter(settings.log_format))
     waiting: queue.Queue[Any] = queue.Queue(LOG_LINES_WAITING_MAX)
-    handing, listener = _Handing(waiting), QueueListener(waiting, output)
+    handler, listener = _DroppingQueueHandler(waiting), QueueListener(waiting, output)
     root, own = logging.getLogger(), logging.getLogger("cortex")
     before = root.level, own.level
     level = logging.getLevelNamesMapping()[settings.log_level.upper()]
     root.setLevel(max(level, _LEVEL_OF_OTHERS))
     own.setLevel(level)
-    root.addHandler(handing)
+    root.addHandler(handler)
     listener.start()
     try:
         yield
     finally:
-        root.removeHandler(handing)
+        root.removeHandler(handler)
         root.setLevel(before[0])
         own.setLevel(before[1])
-        # Nobody may read the log any more; the process ends all the same.
+        # Stop with a timeout, so that the process exits even if the log reader is stuck.
         ending = threading.Thread(target=listener.stop, name="cortex-log-end", daemon=True)
         ending.start()
         ending.join(LOG_STOP_SECONDS)
 
 
-class _Handing(QueueHandler):
-    """Hands records to the thread that writes them. Where that is behind, they are dropped, and their number told."""
+class _DroppingQueueHandler(QueueHandler):
+    """A queue handler that drops records while the queue is full, and reports their number in the next record."""
 
     def __init__(self, waiting: "queue.Queue[Any]") -> None:
         super().__init__(waiting)
         self._dropped = 0
 
     def prepare(self, record: logging.LogRecord) -> logging.LogRecord:
-        # The text is made here: what it speaks of may change until it is written.
+        # Format the message now, because its arguments may change before the thread writes it.
         record.msg, record.args = record.getMessage(), None
         if (seen := CURRENT.get()) is not None and not hasattr(record, "request"):
             record.request = seen.id
@@ -76,15 +76,15 @@ class _Handing(QueueHandler):
             self._dropped = 0
 
 
-class _Lines(logging.Formatter):
-    """What writes the lines is loaded with the first one: until then a node has better things to do."""
+class _LazyFormatter(logging.Formatter):
+    """A formatter that imports the real one on the first record, to keep start-up fast."""
 
     def __init__(self, form: str) -> None:
         super().__init__()
         self._form = form
-        self._written: logging.Formatter | None = None
+        self._formatter: logging.Formatter | None = None
 
     def format(self, record: logging.LogRecord) -> str:
-        if self._written is None:
-            self._written = importlib.import_module("cortex.server.observe.log_format").formatter(self._form)
-        return self._written.format(record)
+        if self._formatter is None:
+            self._formatter = importlib.import_module("cortex.server.observe.log_format").formatter(self._form)
+        return self._formatter.format(record)

@@ -1,4 +1,4 @@
-"""Spans as OpenTelemetry has them, from a request down to SQLite. Imported only where traces are sent somewhere."""
+"""OpenTelemetry spans, from a request down to SQLite. Imported only if tracing is enabled."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
@@ -13,17 +13,17 @@ from cortex.server.request_info import request_info
 
 
 class TracerSpans:
-    """Makes spans within those of requests. What a process does by itself has none."""
+    """A source of child spans for requests. Background work is not traced."""
 
     def __init__(self, tracer: Tracer) -> None:
         self._tracer = tracer
 
     def begin(self, name: str, attributes: dict[str, Any]) -> AbstractContextManager[Any]:
-        return nullcontext() if self.current() is None else self._within(name, attributes)
+        return nullcontext() if self.current() is None else self._start_span(name, attributes)
 
     def current(self) -> Span | None:
-        found = trace.get_current_span()
-        return found if found.get_span_context().is_valid else None
+        span = trace.get_current_span()
+        return span if span.get_span_context().is_valid else None
 
     def record(self, name: str, since_ns: int, within: Sequence[Span], attributes: dict[str, Any]) -> None:
         first, *others = within
@@ -32,20 +32,20 @@ class TracerSpans:
         self._tracer.start_span(name, context, attributes=attributes, links=links, start_time=since_ns).end()
 
     @contextmanager
-    def _within(self, name: str, attributes: dict[str, Any]) -> Iterator[Span]:
-        # An exception's message may quote what a caller sent: its kind is told alone.
+    def _start_span(self, name: str, attributes: dict[str, Any]) -> Iterator[Span]:
+        # Record only the error kind, because an exception's message may quote the caller's data.
         with self._tracer.start_as_current_span(
             name, attributes=attributes, record_exception=False, set_status_on_exception=False
         ) as span:
             try:
                 yield span
             except BaseException as error:
-                _fail(span, getattr(error, "kind", type(error).__name__))
+                _mark_failed(span, getattr(error, "kind", type(error).__name__))
                 raise
 
 
 class TracedSite:
-    """A span round each request, which goes on with the trace that a `traceparent` names."""
+    """Middleware that wraps each request in a span, continuing the trace from its `traceparent` header."""
 
     def __init__(self, site: ASGIApp, tracer: Tracer) -> None:
         self._site = site
@@ -55,28 +55,28 @@ class TracedSite:
         if scope["type"] != "http":
             await self._site(scope, receive, send)
             return
-        seen = request_info(scope)
+        info = request_info(scope)
         with self._tracer.start_as_current_span(
-            seen.method,
+            info.method,
             propagate.extract(headers_of(scope["headers"])),
             kind=SpanKind.SERVER,
             record_exception=False,
             set_status_on_exception=False,
         ) as span:
-            seen.trace = trace.format_trace_id(span.get_span_context().trace_id)
+            info.trace = trace.format_trace_id(span.get_span_context().trace_id)
             await self._site(scope, receive, send)
             # The route is known only now.
-            span.update_name(f"{seen.method} {seen.route}")
+            span.update_name(f"{info.method} {info.route}")
             span.set_attributes({
-                "http.request.method": seen.method,
-                "http.route": seen.route,
-                "http.response.status_code": seen.status,
-                "cortex.request": seen.id,
+                "http.request.method": info.method,
+                "http.route": info.route,
+                "http.response.status_code": info.status,
+                "cortex.request": info.id,
             })  # fmt: skip
-            if seen.status >= 500:
-                _fail(span, seen.error or str(seen.status))
+            if info.status >= 500:
+                _mark_failed(span, info.error or str(info.status))
 
 
-def _fail(span: Span, kind: str) -> None:
+def _mark_failed(span: Span, kind: str) -> None:
     span.set_attribute("error.type", kind)
     span.set_status(StatusCode.ERROR)

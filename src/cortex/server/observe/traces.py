@@ -1,4 +1,4 @@
-"""Sends traces where the `OTEL_…` variables say; without them, nothing of OpenTelemetry is even imported."""
+"""Trace export as configured by the `OTEL_…` variables. Without them, OpenTelemetry is not imported."""
 
 import importlib
 import logging
@@ -26,15 +26,15 @@ Wrap = Callable[[ASGIApp], ASGIApp]
 
 @contextmanager
 def tracing_middleware(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap]:
-    """What puts a site into spans, until the end of the block; the site as it is where no traces are wanted."""
-    exporter = _exporter(environ)
+    """Yield a function that adds tracing to an ASGI app, or returns it unchanged if tracing is off."""
+    exporter = _create_exporter(environ)
     if exporter is None:
         yield lambda site: site
         return
-    provider = _provider(environ, exporter)
+    provider = _create_provider(environ, exporter)
     with traced_by(provider) as wrap:
         yield wrap
-    # A collector that does not answer keeps nobody waiting for long.
+    # Shut down with a timeout, so that an unresponsive collector does not delay the exit.
     ending = threading.Thread(target=provider.shutdown, name="cortex-traces-end", daemon=True)
     ending.start()
     ending.join(TRACES_STOP_SECONDS)
@@ -42,7 +42,7 @@ def tracing_middleware(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap
 
 @contextmanager
 def traced_by(provider: Any) -> Iterator[Wrap]:
-    """Let the spans of this process be made by a provider of tracers, until the end of the block."""
+    """Use a tracer provider for this process's spans until the context exits."""
     spans = importlib.import_module("cortex.server.observe.spans")
     tracer = provider.get_tracer("cortex", __version__)
     tracing.set_tracer(spans.TracerSpans(tracer))
@@ -52,26 +52,26 @@ def traced_by(provider: Any) -> Iterator[Wrap]:
         tracing.set_tracer(None)
 
 
-def _exporter(environ: Mapping[str, str]) -> Any:
-    """What the variables ask for; None, with a line in the log where that is not to be had."""
+def _create_exporter(environ: Mapping[str, str]) -> Any:
+    """Return the configured exporter, or None. Logs a warning if it is unsupported or not installed."""
     to = next((value for name in _ENDPOINTS if (value := environ.get(name))), None)
     kind = environ.get("OTEL_TRACES_EXPORTER") or ("otlp" if to else "none")
     if kind == "none" or environ.get("OTEL_SDK_DISABLED", "").lower() == "true":
         return None
     protocol = next((value for name in _PROTOCOLS if (value := environ.get(name))), "http/protobuf")
     if kind not in {"otlp", "console"} or (kind == "otlp" and protocol != "http/protobuf"):
-        logger.warning("no traces are sent: Cortex knows the exporters otlp, by http/protobuf, and console")
+        logger.warning("tracing is disabled: the supported exporters are otlp (over http/protobuf) and console")
         return None
     try:
         if kind == "console":
             return importlib.import_module("opentelemetry.sdk.trace.export").ConsoleSpanExporter(out=sys.stderr)
         return importlib.import_module("opentelemetry.exporter.otlp.proto.http.trace_exporter").OTLPSpanExporter()
     except ImportError:
-        logger.warning("no traces are sent: they need `pip install 'cortex-memory[otel]'`")
+        logger.warning("tracing is disabled: it needs `pip install 'cortex-memory[otel]'`")
         return None
 
 
-def _provider(environ: Mapping[str, str], exporter: Any) -> Any:
+def _create_provider(environ: Mapping[str, str], exporter: Any) -> Any:
     sdk = importlib.import_module("opentelemetry.sdk.trace")
     export = importlib.import_module("opentelemetry.sdk.trace.export")
     resources = importlib.import_module("opentelemetry.sdk.resources")

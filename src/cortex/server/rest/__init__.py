@@ -1,1 +1,1 @@
-"""The REST face: routes made from the operations, files that travel with them, OpenAPI, health and metrics."""
+"""The REST API: routes generated from operations, file transfer, OpenAPI, health and metrics."""

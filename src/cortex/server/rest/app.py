@@ -1,4 +1,4 @@
-"""The REST application: from a request's bytes to an operation and back."""
+"""The REST application, which decodes requests, runs operations and encodes their results."""
 
 import asyncio
 import logging
@@ -41,17 +41,17 @@ logger = logging.getLogger("cortex.rest.rest")
 
 
 class Rest:
-    """Answers `/v1/…` for callers with an API key."""
+    """The ASGI app for `/v1/…`, which requires an API key."""
 
     def __init__(self, app: App, authenticator: Authenticator) -> None:
         self._app = app
         self._authenticator = authenticator
-        self._carrier = file_requests.FileRequestHandler(app)
+        self._file_handler = file_requests.FileRequestHandler(app)
         routes = declared_routes(MEMORY_OPERATIONS)
         self._table = RouteTable(routes)
         self._route_of = {route.operation.request: route for route in routes}
-        self._repeats = IdempotentRequests()
-        self._repeated = ResponseCache(app.context)
+        self._idempotent_requests = IdempotentRequests()
+        self._response_cache = ResponseCache(app.context)
         self._deadlines = Deadlines(app.context.settings.serve_deadline_ms / 1_000)
 
     @cached_property
@@ -60,30 +60,34 @@ class Rest:
 
     @cached_property
     def _sync(self) -> "SyncRoute":
-        from cortex.server.rest.sync import SyncRoute  # a node without devices never loads the exchange
+        from cortex.server.rest.sync import SyncRoute  # imported late, as only a hub with devices needs it
 
         return SyncRoute()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        known, whole, body = None, True, b""
-        if self._repeated.has_body(scope):
+        cached, is_complete, body = None, True, b""
+        if self._response_cache.has_body(scope):
             first = await receive()
-            whole, body, receive = not first.get("more_body"), first.get("body", b""), replay_first(first, receive)
-        if whole:
-            known = self._repeated.get(scope, body, request_info(scope))
-        if known is None:
-            await self._look(scope, receive, send)
+            is_complete, body, receive = (
+                not first.get("more_body"),
+                first.get("body", b""),
+                replay_first(first, receive),
+            )
+        if is_complete:
+            cached = self._response_cache.get(scope, body, request_info(scope))
+        if cached is None:
+            await self._handle_uncached(scope, receive, send)
         else:
-            await _send(known, scope, send)
+            await _send(cached, scope, send)
 
-    async def _look(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer what was not asked a moment ago."""
+    async def _handle_uncached(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handle a request that is not in the response cache."""
         headers = headers_of(scope["headers"])
         task = self._deadlines.begin()
         try:
             reply = await self._reply(scope, headers, receive, send)
         except CortexError as error:
-            # What a client made a condition of is told as HTTP has it.
+            # HTTP requires 412 instead of 409 if the client sent If-Match.
             status = 412 if isinstance(error, RevisionConflict) and "if-match" in headers else None
             answer = problems.response(scope, error, status)
         except asyncio.CancelledError as ended:
@@ -93,10 +97,10 @@ class Rest:
                 return
             if not self._deadlines.over(task):
                 raise
-            answer = problems.response(scope, _late(self._app.context.settings.serve_deadline_ms))
-        except Exception:  # whatever an operation raises is logged here, and the client told that it failed
+            answer = problems.response(scope, _make_deadline_error(self._app.context.settings.serve_deadline_ms))
+        except Exception:  # log any unexpected error and return a generic 500
             logger.exception("%s %s failed", request_info(scope).method, request_info(scope).route)
-            answer = problems.response(scope, Internal("the request failed", "the node's log has the details"))
+            answer = problems.response(scope, Internal("the request failed", "the server's log has the details"))
         else:
             if reply is not None:
                 await _send(reply, scope, send)
@@ -108,30 +112,31 @@ class Rest:
     async def _reply(
         self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
     ) -> EncodedResponse | None:
-        """The answer; None where it is sent already, with files."""
-        method, seen = scope["method"], request_info(scope)
+        """Return the response, or None if it was already sent with files."""
+        method, info = scope["method"], request_info(scope)
         if method == "OPTIONS":
-            return _options(self._match_path(scope)[0])
+            return _build_options_response(self._match_path(scope)[0])
         admitted = self._authenticator.admit(headers, allow_stale=scope["path"] == _CLUSTER_STATUS_PATH)
-        seen.key = admitted.grant.key
+        info.key = admitted.grant.key
         if scope["path"] == SYNC_PATH and method == "POST":
-            seen.route = SYNC_PATH
-            self._deadlines.finish(asyncio.current_task())  # a message is bounded, and a device's line may be slow
+            info.route = SYNC_PATH
+            # sync messages are size-limited, and a device's link may be slow
+            self._deadlines.finish(asyncio.current_task())
             return await self._sync.answer(self._authenticator.context(admitted, headers, "rest"), headers, receive)
-        route, given = self._find_route(scope)
-        seen.route = route.path
+        route, path_fields = self._find_route(scope)
+        info.route = route.path
         context = self._authenticator.context(admitted, headers, "rest")
-        permit(context.caller.grant, route.operation)  # before anything is read for it
+        permit(context.caller.grant, route.operation)  # check before reading the body
         if not route.timed:
             self._deadlines.finish(asyncio.current_task())
         if route.carries:
-            await self._carrier.answer(context, route, given, headers, scope, receive, send)
+            await self._file_handler.answer(context, route, path_fields, headers, scope, receive, send)
             return None
         body = b"" if route.method in BY_QUERY else await bodies.read(headers, receive)
         if route.operation.effect == "read":
             scope[READING] = asyncio.current_task()
-        request = route.read(_conditioned(route, given, headers), scope["query_string"], body)
-        # A store with `batch` is a request of another route.
+        request = route.read(_add_revision_condition(route, path_fields, headers), scope["query_string"], body)
+        # A store request with `batch` decodes to another operation's request, so switch to that route.
         route = route if type(request) is route.operation.request else self._route_of[type(request)]
         answer = await self._run(route, request, context, headers.get("idempotency-key"))
         if route.method == "GET":
@@ -139,26 +144,26 @@ class Rest:
         else:
             reply = responses.change_response(route.form, answer)
         if route.operation.effect == "read" and method != "HEAD" and not is_linearizable(request):
-            self._repeated.put(scope, body, admitted, route, answer, reply)
+            self._response_cache.put(scope, body, admitted, route, answer, reply)
         return reply
 
     def _match_path(self, scope: Scope) -> tuple[dict[str, HttpRoute], dict[str, str]]:
-        methods, given = self._table.find(scope["path"], scope["raw_path"])
-        return (methods, given) if methods else self._code_table.find(scope["path"], scope["raw_path"])
+        methods, path_fields = self._table.find(scope["path"], scope["raw_path"])
+        return (methods, path_fields) if methods else self._code_table.find(scope["path"], scope["raw_path"])
 
     def _find_route(self, scope: Scope) -> tuple[HttpRoute, dict[str, str]]:
-        """The route of a request, and the fields in its path."""
-        methods, given = self._match_path(scope)
+        """Return a request's route and the fields in its path."""
+        methods, path_fields = self._match_path(scope)
         route = methods.get("GET" if scope["method"] == "HEAD" else scope["method"])
         if route is None:
-            raise _nowhere(scope["method"], scope["path"], methods)
-        return route, given
+            raise _make_no_route_error(scope["method"], scope["path"], methods)
+        return route, path_fields
 
     async def _run(self, route: HttpRoute, request: Request[Any], context: Context, name: str | None) -> Struct:
-        """The operation's answer; that of the first time to a change which its client sends again under one name."""
+        """Run the operation. A write that repeats an idempotency key gets the original result instead."""
         if name is None or route.method != "POST" or route.operation.effect != "write":
             return await invoke(context, route.operation, request, decoded=True)
-        return await self._repeats.call(context, route.operation, request, route.path, name)
+        return await self._idempotent_requests.call(context, route.operation, request, route.path, name)
 
 
 async def _send(reply: EncodedResponse, scope: Scope, send: Send) -> None:
@@ -166,35 +171,42 @@ async def _send(reply: EncodedResponse, scope: Scope, send: Send) -> None:
     await send({"type": "http.response.body", "body": b"" if scope["method"] == "HEAD" else reply.body})
 
 
-def _conditioned(route: HttpRoute, given: dict[str, Any], headers: Mapping[str, str]) -> dict[str, Any]:
-    """What a request says outside of its query and body: also the revision that it wants to change."""
+def _add_revision_condition(
+    route: HttpRoute, path_fields: dict[str, Any], headers: Mapping[str, str]
+) -> dict[str, Any]:
+    """Return the path fields, plus `if_revision` if the request has an If-Match header."""
     condition = headers.get("if-match")
     if condition is None or not route.conditional:
-        return given
+        return path_fields
     revision = responses.revision(condition)
-    return given if revision is None else {**given, "if_revision": revision}
+    return path_fields if revision is None else {**path_fields, "if_revision": revision}
 
 
-def _options(methods: Mapping[str, HttpRoute]) -> EncodedResponse:
-    return EncodedResponse(204, [(b"allow", _allowed(methods).encode())], b"")
+def _build_options_response(methods: Mapping[str, HttpRoute]) -> EncodedResponse:
+    return EncodedResponse(204, [(b"allow", _list_allowed_methods(methods).encode())], b"")
 
 
-def _nowhere(method: str, path: str, methods: Mapping[str, HttpRoute]) -> CortexError:
-    told = f"there is no {method[:20]} {path[:200]}"
+def _make_no_route_error(method: str, path: str, methods: Mapping[str, HttpRoute]) -> CortexError:
+    message = f"there is no {method[:20]} {path[:200]}"
     if path == SYNC_PATH:
-        return HttpError(told, "there is POST", status=405, allow="POST")
+        return HttpError(message, "the allowed method is POST", status=405, allow="POST")
     if not methods:
-        return NotFound(told, "/docs lists what there is")
-    return HttpError(told, f"there is {_allowed(methods)}", status=405, allow=_allowed(methods))
+        return NotFound(message, "/docs lists all routes")
+    return HttpError(
+        message,
+        f"the allowed methods are {_list_allowed_methods(methods)}",
+        status=405,
+        allow=_list_allowed_methods(methods),
+    )
 
 
-def _allowed(methods: Mapping[str, HttpRoute]) -> str:
+def _list_allowed_methods(methods: Mapping[str, HttpRoute]) -> str:
     return ", ".join([*methods, *(["HEAD"] if "GET" in methods else []), "OPTIONS"])
 
 
-def _late(deadline_ms: int) -> CortexError:
+def _make_deadline_error(deadline_ms: int) -> CortexError:
     return Unavailable(
         f"the request took longer than {deadline_ms} ms",
-        "ask for less; a change may have been made all the same, so look before you send it again",
+        "request less at once; a write may still have succeeded, so check before you send it again",
         retry_after_ms=1_000,
     )

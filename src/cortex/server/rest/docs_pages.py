@@ -1,4 +1,4 @@
-"""`/openapi.json` and `/docs`: what REST is, for programs and for people. Both need no key, and ask nobody else."""
+"""The REST reference at `/openapi.json` and `/docs`. Neither needs an API key or loads external resources."""
 
 import asyncio
 import base64
@@ -28,12 +28,12 @@ _SHOWN_CHOICES = 8
 
 
 class DocsApp:
-    """Answers /openapi.json and /docs. Made at the first request, on a thread: it takes a while."""
+    """The ASGI app for /openapi.json and /docs. Both are slow to build, so that happens in a thread on first use."""
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         path = scope["path"]
         if scope["method"] not in {"GET", "HEAD"} or path not in {"/openapi.json", "/docs"}:
-            answer = problems.response(scope, NotFound("there is only GET /openapi.json and GET /docs"))
+            answer = problems.response(scope, NotFound("not found: use GET /openapi.json or GET /docs"))
         elif path == "/docs":
             answer = await asyncio.to_thread(lambda: self._page)
         else:
@@ -43,33 +43,35 @@ class DocsApp:
     @cached_property
     def _document(self) -> Response:
         document = openapi.document(declared_routes(load_operations()))
-        return Response(msgspec.json.encode(document), media_type="application/json", headers=_headers("'none'"))
+        return Response(
+            msgspec.json.encode(document), media_type="application/json", headers=_build_security_headers("'none'")
+        )
 
     @cached_property
     def _page(self) -> Response:
-        text, style = page()
+        text, style = render_page()
         allowed = f"'sha256-{base64.b64encode(hashlib.sha256(style.encode()).digest()).decode()}'"
-        return Response(text, media_type="text/html", headers=_headers(allowed))
+        return Response(text, media_type="text/html", headers=_build_security_headers(allowed))
 
 
-def page() -> tuple[str, str]:
-    """The page for people, and the style in it."""
+def render_page() -> tuple[str, str]:
+    """Return the HTML reference page and its inline style sheet."""
     routes = declared_routes(load_operations())
     document = openapi.document(routes)
     subjects: dict[str, list[dict[str, Any]]] = {subject: [] for subject in openapi.SUBJECTS}
     for route in routes:
-        told = document["paths"][route.path][route.method.lower()]
-        subjects[told["tags"][0]].append(_shown(route, told, document))
+        spec = document["paths"][route.path][route.method.lower()]
+        subjects[spec["tags"][0]].append(_describe_route(route, spec, document))
     folder = files("cortex.server.rest")
     style = (folder / "docs.css").read_text()
     templates = Environment(autoescape=True)
-    templates.filters["inline"] = _inline
+    templates.filters["inline"] = _format_inline_code
     template = templates.from_string((folder / "docs.html").read_text().replace("/* docs.css */", style))
     return template.render(document=document, subjects=subjects, origin=f"http://127.0.0.1:{limits.SERVE_PORT}"), style
 
 
-def _headers(style: str) -> dict[str, str]:
-    """No script, nothing from elsewhere, and in no other page."""
+def _build_security_headers(style: str) -> dict[str, str]:
+    """Return headers that forbid scripts, external resources and framing."""
     return {
         "content-security-policy": f"default-src 'none'; style-src {style}; frame-ancestors 'none'; base-uri 'none'",
         "x-content-type-options": "nosniff",
@@ -78,68 +80,66 @@ def _headers(style: str) -> dict[str, str]:
     }
 
 
-def _shown(route: HttpRoute, told: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
-    """What the page says of a route."""
+def _describe_route(route: HttpRoute, told: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
+    """Build the template data for one route."""
     fields = [
-        _field(part["name"], part["in"], part["schema"], part["description"], needed=part["required"])
+        _describe_field(part["name"], part["in"], part["schema"], part["description"], needed=part["required"])
         for part in told["parameters"]
         if "$ref" not in part
     ]
     body = told.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
     for name, part in body.get("properties", {}).items():
-        fields.append(_field(name, "body", part, _about(part), needed=name in body["required"]))
+        fields.append(_describe_field(name, "body", part, _find_description(part), needed=name in body["required"]))
     answer = document["components"]["schemas"][openapi.schema_name(route.operation.response)]
-    gives = [(name, _takes(part)) for name, part in answer.get("properties", {}).items()]
+    gives = [(name, _describe_type(part)) for name, part in answer.get("properties", {}).items()]
     return {
         "method": route.method,
         "path": route.path,
         "told": told,
         "fields": fields,
         "gives": gives,
-        "curl": _curl(route, {part["name"] for part in fields if part["needed"]}),
+        "curl": _build_curl_command(route, {part["name"] for part in fields if part["needed"]}),
     }
 
 
-def _field(name: str, place: str, schema: dict[str, Any], about: str, *, needed: bool) -> dict[str, Any]:
-    return {"name": name, "place": place, "takes": _takes(schema), "about": about, "needed": needed}
+def _describe_field(name: str, place: str, schema: dict[str, Any], about: str, *, needed: bool) -> dict[str, Any]:
+    return {"name": name, "place": place, "takes": _describe_type(schema), "about": about, "needed": needed}
 
 
-def _about(schema: dict[str, Any]) -> str:
-    """The description of a field, which may stand at one of the types that it takes."""
+def _find_description(schema: dict[str, Any]) -> str:
+    """Return a field's description, which may be attached to one of its alternative types."""
     inner = (part.get("description", "") for part in schema.get("anyOf", ()))
     return str(schema.get("description") or next(filter(None, inner), ""))
 
 
-def _takes(schema: dict[str, Any]) -> str:
-    """A type in a few words."""
+def _describe_type(schema: dict[str, Any]) -> str:
     if options := schema.get("anyOf"):
-        return " or ".join(dict.fromkeys(_takes(option) for option in options if option != {"type": "null"}))
+        return " or ".join(dict.fromkeys(_describe_type(option) for option in options if option != {"type": "null"}))
     if choices := schema.get("enum"):
         listed = [str(choice) for choice in choices if choice is not None]
         return ", ".join(listed[:_SHOWN_CHOICES]) + (", …" if len(listed) > _SHOWN_CHOICES else "")
     if reference := schema.get("$ref"):
         return str(reference.rpartition("/")[2])
     if schema.get("type") == "array":
-        return f"list of {_takes(schema.get('items', {}))}"
+        return f"list of {_describe_type(schema.get('items', {}))}"
     words = {"string": "text", "integer": "whole number", "boolean": "true or false"}
     kind = schema.get("format") or schema.get("type", "anything")
     return words.get(str(kind), str(kind))
 
 
-def _curl(route: HttpRoute, needed: set[str]) -> str:
-    """A command that asks for this."""
-    given = dict(route.operation.example or dict.fromkeys(sorted(needed), "…"))
-    path = re.sub(r"\{([a-z_]+)\}", lambda field: str(given.pop(field[1], field[1].upper())), route.path)
+def _build_curl_command(route: HttpRoute, needed: set[str]) -> str:
+    example = dict(route.operation.example or dict.fromkeys(sorted(needed), "…"))
+    path = re.sub(r"\{([a-z_]+)\}", lambda field: str(example.pop(field[1], field[1].upper())), route.path)
     words = ["curl", *(["-X", route.method] if route.method in {"PATCH", "DELETE"} else [])]
     if route.method not in BY_QUERY:
-        words += ["--json", json.dumps(given, ensure_ascii=False)]
-    elif given:
-        path += f"?{urlencode(given, doseq=True)}"
+        words += ["--json", json.dumps(example, ensure_ascii=False)]
+    elif example:
+        path += f"?{urlencode(example, doseq=True)}"
     return f'{shlex.join(words)} -H "Authorization: Bearer $CORTEX_KEY" "$CORTEX{path}"'
 
 
-def _inline(text: str) -> Markup:
-    """Text with what stands in backquotes as code."""
+def _format_inline_code(text: str) -> Markup:
+    """Escape text for HTML, with backticks as code."""
     parts = str(text).split("`")
     return Markup("").join(
         Markup("<code>{}</code>").format(part) if number % 2 else escape(part) for number, part in enumerate(parts)

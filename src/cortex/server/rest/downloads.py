@@ -1,4 +1,4 @@
-"""Answers with files: as parts behind the answer, or a single file as it is for who asks without a client of ours."""
+"""Responses with files: multipart after the JSON result, or a single plain file for generic HTTP clients."""
 
 import asyncio
 from collections.abc import Iterator, Mapping
@@ -21,46 +21,45 @@ _BYTES = "application/octet-stream"
 
 
 class FileResponse:
-    """What goes back of one request. `accept` is the header of that name."""
+    """The response to one request that may produce files. `accept` is the request's Accept header."""
 
-    def __init__(self, place: Path, accept: str) -> None:
-        self._place = place
+    def __init__(self, stream_path: Path, accept: str) -> None:
+        self._stream_path = stream_path
         self._parts = "multipart/" in accept
-        # Whether there is a place for what an operation streams: not where JSON alone is taken.
+        # Streamed output can be returned only if the client accepts more than JSON.
         self.streams = self._parts or "*/*" in accept
         self._stream: BinaryIO | None = None
         self._stream_kind = _LINES
 
     def emit(self, data: bytes) -> None:
-        """Keep what an operation streams until its answer is known."""
+        """Spool an operation's streamed output to disk until its result is known."""
         if self._stream is None:
-            self._stream = self._place.open("xb")
+            self._stream = self._stream_path.open("xb")
             self._stream_kind = _CSV if data.startswith(BOM) else _LINES  # JSON never has a byte order mark
         self._stream.write(data)
 
     def close(self) -> None:
-        """Have all of the stream in its file."""
         if self._stream is not None:
             self._stream.close()
 
     async def send(self, answer: Any, made: Mapping[str, Path], send: Send) -> None:
-        """Send the answer and the files that there are by now; `made` has them by field."""
+        """Send the result and any output files. `made` maps fields to their output paths."""
         await asyncio.to_thread(self.close)
-        files = [found for name, path in made.items() for found in _within(name, path)]
+        files = [found for name, path in made.items() for found in _list_output_files(name, path)]
         if self._stream is not None:
-            files.append((STREAM, self._place))
+            files.append((STREAM, self._stream_path))
         if not files:
             encoded = msgspec.json.encode(answer)
-            await _start(send, _JSON, [(b"content-length", str(len(encoded)).encode())])
+            await _start_response(send, _JSON, [(b"content-length", str(len(encoded)).encode())])
             await send({"type": "http.response.body", "body": encoded})
         elif self._parts or len(files) > 1:
             await _send_parts(answer, files, send)
         else:
-            await _send_one(*files[0], self._stream_kind, send)
+            await _send_single_file(*files[0], self._stream_kind, send)
 
 
-def _within(name: str, path: Path) -> Iterator[tuple[str, Path]]:
-    """The file of a field, or each one in its folder."""
+def _list_output_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
+    """Yield a field's output file, or each file in its output folder."""
     if path.is_dir():
         yield from ((f"{name}/{found.name}", found) for found in sorted(path.iterdir()))
     elif path.is_file():
@@ -68,27 +67,27 @@ def _within(name: str, path: Path) -> Iterator[tuple[str, Path]]:
 
 
 async def _send_parts(answer: Any, files: list[tuple[str, Path]], send: Send) -> None:
-    together = MultipartWriter("mixed")
-    await _start(send, together.content_type, [])
-    head = together.head(ANSWER, kind=_JSON) + msgspec.json.encode(answer)
+    writer = MultipartWriter("mixed")
+    await _start_response(send, writer.content_type, [])
+    head = writer.head(ANSWER, kind=_JSON) + msgspec.json.encode(answer)
     await send({"type": "http.response.body", "body": head, "more_body": True})
     for name, path in files:
-        await send({"type": "http.response.body", "body": together.head(name, path.name), "more_body": True})
+        await send({"type": "http.response.body", "body": writer.head(name, path.name), "more_body": True})
         await _send_file(path, send)
-    await send({"type": "http.response.body", "body": together.tail})
+    await send({"type": "http.response.body", "body": writer.tail})
 
 
-async def _send_one(name: str, path: Path, stream_kind: str, send: Send) -> None:
+async def _send_single_file(name: str, path: Path, stream_kind: str, send: Send) -> None:
     size = (await asyncio.to_thread(path.stat)).st_size
     about = [(b"content-length", str(size).encode())]
     if name != STREAM:
         about.append((b"content-disposition", f"attachment; filename*=UTF-8''{quote(path.name, safe='')}".encode()))
-    await _start(send, stream_kind if name == STREAM else _BYTES, about)
+    await _start_response(send, stream_kind if name == STREAM else _BYTES, about)
     await _send_file(path, send)
     await send({"type": "http.response.body", "body": b""})
 
 
-async def _start(send: Send, kind: str, about: list[tuple[bytes, bytes]]) -> None:
+async def _start_response(send: Send, kind: str, about: list[tuple[bytes, bytes]]) -> None:
     headers = [(b"content-type", kind.encode()), *about, *responses.UNKEPT]
     await send({"type": "http.response.start", "status": 200, "headers": headers})
 

@@ -1,7 +1,7 @@
-"""Files that travel. A path in a request is one of whoever calls, and never leads to the node's own disk.
+"""Requests that upload or download files. Paths in a request refer to the client's disk, never the server's.
 
-What an operation reads comes with the request and lies in a private folder until it is answered; what it makes is made
-there, and goes back with the answer. Private keys do not travel: who has one signs where it is.
+Input files are uploaded into a private temporary folder. Output files are created there and returned with the response.
+Private keys are never uploaded, so clients must sign locally.
 """
 
 import asyncio
@@ -28,11 +28,11 @@ HTTP_CARRYING_MAX = 32
 
 
 class FileRequestHandler:
-    """Answers the requests of operations that read or make files."""
+    """The handler for operations that read or create files."""
 
     def __init__(self, app: App) -> None:
         self._app = app
-        # By key, or by who calls as the owner: how many requests are under way.
+        # The number of requests in progress for each API key, or for each agent that calls as the owner.
         self._under_way: Counter[str] = Counter()
         self._swept = False
 
@@ -46,9 +46,9 @@ class FileRequestHandler:
         receive: Receive,
         send: Send,
     ) -> None:
-        """Run the operation of a route, and send its answer with the files that it made."""
-        permit(context.caller.grant, route.operation)  # before files are taken in
-        async with self._folder(context.caller) as folder:
+        """Run a route's operation, and send its result with the files that it created."""
+        permit(context.caller.grant, route.operation)  # check before accepting uploads
+        async with self._create_folder(context.caller) as folder:
             uploads = Uploads(route.operation, folder)
             body = await uploads.take(headers, receive)
             request = uploads.placed(route.read(given, scope["query_string"], body))
@@ -67,29 +67,31 @@ class FileRequestHandler:
             await returned.send(uploads.named(msgspec.to_builtins(answer)), uploads.made, send)
 
     @contextmanager
-    def _place(self, caller: Caller) -> Iterator[None]:
-        """Room for one request. Raises Unavailable where none is left, RateLimited where the rest is for others."""
-        who = caller.grant.key or caller.actor
-        held, free = self._under_way[who], HTTP_CARRYING_MAX - self._under_way.total()
+    def _reserve_slot(self, caller: Caller) -> Iterator[None]:
+        """Reserve a slot. Raises Unavailable if none is free, and RateLimited if the caller has used its share."""
+        caller_id = caller.grant.key or caller.actor
+        in_use, free = self._under_way[caller_id], HTTP_CARRYING_MAX - self._under_way.total()
         if free <= 0:
-            raise Unavailable("too many requests with files are under way", "try again", retry_after_ms=1_000)
-        if held >= free:
-            # Whoever has as many as are free gets no more: so several who take all they can still leave some.
+            raise Unavailable("too many file transfers are in progress", "try again", retry_after_ms=1_000)
+        if in_use >= free:
+            # A caller may not hold more slots than remain free, so even several greedy callers leave some for others.
             raise RateLimited(
-                f"{held} requests with files are under way for this caller", "wait for one to end", retry_after_ms=1_000
+                f"this caller already has {in_use} file transfers in progress",
+                "wait for one to end",
+                retry_after_ms=1_000,
             )
-        self._under_way[who] += 1
+        self._under_way[caller_id] += 1
         try:
             yield
         finally:
-            self._under_way[who] -= 1
-            self._under_way += Counter()  # forgets who has none
+            self._under_way[caller_id] -= 1
+            self._under_way += Counter()  # drops zero counts
 
     @asynccontextmanager
-    async def _folder(self, caller: Caller) -> AsyncIterator[Path]:
-        """A folder that nobody else can enter, removed whatever happens."""
+    async def _create_folder(self, caller: Caller) -> AsyncIterator[Path]:
+        """Yield a private temporary folder, which is removed even if the request is cancelled."""
         private = temp_folders.private_folder()
-        with self._place(caller):
+        with self._reserve_slot(caller):
             if not self._swept:
                 self._swept = True
                 await asyncio.to_thread(temp_folders.remove_leftovers)

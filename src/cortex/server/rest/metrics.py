@@ -1,4 +1,4 @@
-"""`/metrics`: every metric of the process, in the formats that Prometheus reads."""
+"""The `/metrics` endpoint, in Prometheus formats."""
 
 import asyncio
 import platform
@@ -34,7 +34,7 @@ METRICS_READ_SECONDS = 1
 
 
 class MetricsPart:
-    """Answers GET /metrics: on this machine to everybody, beyond it to whoever has a key to all projects."""
+    """The ASGI app for GET /metrics. Local requests need no API key, and remote ones need a key for all projects."""
 
     def __init__(self, app: App, authenticator: Authenticator) -> None:
         self._app = app
@@ -57,22 +57,25 @@ class MetricsPart:
             admitted = self._authenticator.admit(headers)
             request_info(scope).key = admitted.grant.key
             if admitted.grant.reach.limited:
-                raise Forbidden("the metrics are of all projects", "ask for a key to all projects")
+                raise Forbidden(
+                    "the metrics cover all projects, but this API key is limited to some",
+                    "use a key with access to all projects",
+                )
         if scope["method"] not in {"GET", "HEAD"} or scope["path"] != "/metrics":
-            raise NotFound("there is only GET /metrics")
-        await self._read_file()
+            raise NotFound("not found: use GET /metrics")
+        await self._update_database_metrics()
         _set_backup_metrics(read_backup_status(self._app.context.settings))
         encode, media_type = choose_encoder(headers.get("accept", ""))
-        return Response(encode(_Declared()), headers={"content-type": media_type})
+        return Response(encode(_MetricsCollector()), headers={"content-type": media_type})
 
-    async def _read_file(self) -> None:
-        """Figures of the file. Where it cannot be read in time they are left out: old ones would pass for new."""
+    async def _update_database_metrics(self) -> None:
+        """Update the database metrics. If the read fails or times out, omit them rather than report stale values."""
         path = self._app.context.database.path
         for name, file in (("database", path), ("log", Path(f"{path}-wal"))):
             metrics.FILE_BYTES.labels(name).set(getattr(stat_or_none(file), "st_size", 0))
         try:
             async with asyncio.timeout(METRICS_READ_SECONDS):
-                entries, verified, pending = await self._app.context.database.read(_figures)
+                entries, verified, pending = await self._app.context.database.read(_read_statistics)
         except (CortexError, TimeoutError):
             metrics.LEDGER_ENTRIES.clear()
             metrics.EMBEDDING_PENDING.clear()
@@ -91,24 +94,24 @@ def _set_backup_metrics(status: BackupStatus | None) -> None:
         metrics.LAST_BACKUP.labels().set(times.micros(status.succeeded_at) / 1e6)
 
 
-def _figures(tx: Tx) -> tuple[dict[str, int], dict[str, float], int]:
-    """How many entries each log has, when it was last verified by any process, and what is to be embedded."""
+def _read_statistics(tx: Tx) -> tuple[dict[str, int], dict[str, float], int]:
+    """Return each ledger's size and last verification time, and the number of pending embeddings."""
     facts, cast = chain.active_log(tx), votes.state(tx)
     entries = {"transactions": facts.size if facts else 0, "votes": cast.size if cast else 0}
     verified = {run.log: times.micros(run.at) / 1e6 for run in run_history.last_runs(tx) if run.damaged is None}
     return entries, verified, backlog.count_pending(tx)
 
 
-class _Declared(Collector):
-    """What is declared in `cortex.base.metrics`, and the figures of the process that every exporter gives."""
+class _MetricsCollector(Collector):
+    """A collector for the metrics in `cortex.base.metrics` and the standard process metrics."""
 
     def collect(self) -> Iterable[Any]:
         for metric in metrics.METRICS.values():
-            yield _family(metric)
+            yield _to_metric_family(metric)
         yield from ProcessCollector(registry=None).collect()
 
 
-def _family(metric: metrics.Metric[Any]) -> Any:
+def _to_metric_family(metric: metrics.Metric[Any]) -> Any:
     if metric.kind == "histogram":
         family = HistogramMetricFamily(metric.name, metric.about, labels=metric.label_names)
         for labels, values in list(metric.series.items()):

@@ -1,4 +1,4 @@
-"""REST described for programs: an OpenAPI 3.1 document made of the routes and their types."""
+"""The OpenAPI 3.1 document, generated from the routes and their types."""
 
 import re
 from collections.abc import Iterable
@@ -21,7 +21,7 @@ Memory that AI agents share and anyone can check. Send `Authorization: Bearer ct
 `cortex key create` makes. Errors are problem details (RFC 9457): `kind` is stable, `detail` says what was found and
 `hint` what to do."""
 
-# What routes are about, in the order of the documents; what is not listed is about the node.
+# The tags of the routes, in display order, by first path segment. Unlisted routes get the tag `node`.
 SUBJECTS = {
     "facts": {"facts"},
     "memory": {"search", "recall", "projects", "graph", "entities", "days", "activity", "review"},
@@ -33,29 +33,32 @@ SUBJECTS = {
 }
 
 _REFUSALS = {
-    400: "The request is wrong",
-    401: "There is no valid API key",
-    403: "The key may not do this",
-    404: "Nothing is there, or nothing that the key may see",
-    409: "The state does not fit the request",
-    412: "The fact has another revision than If-Match says",
+    400: "The request is invalid",
+    401: "The API key is missing or invalid",
+    403: "The API key does not allow this",
+    404: "The resource does not exist, or the API key cannot see it",
+    409: "The request conflicts with the current state",
+    412: "The fact's revision does not match If-Match",
     413: "The body is too large",
     415: "The body is not JSON",
-    422: "A file that came with the request does not hold what it should",
-    429: "The key has no requests left in this minute",
-    500: "The node failed",
-    503: "It cannot be done now",
+    422: "An uploaded file is damaged",
+    429: "The API key has exceeded its rate limit",
+    500: "The server failed",
+    503: "The service is temporarily unavailable",
 }
 
 _HEADERS: dict[str, tuple[str, str]] = {
-    "project": ("Cortex-Project", "The project of requests that name none, percent-encoded."),
-    "agent": ("Cortex-Agent", "What the client calls itself, percent-encoded."),
-    "match": ("If-Match", "The ETag of the fact: it is changed only if it is still at that revision."),
-    "known": ("If-None-Match", "An ETag: the answer is 304 if nothing changed."),
-    "once": ("Idempotency-Key", "Any text: a request that is sent again with it for a day is made once."),
+    "project": ("Cortex-Project", "The default project for the request, percent-encoded."),
+    "agent": ("Cortex-Agent", "The client's agent name, percent-encoded."),
+    "match": ("If-Match", "The fact's ETag. The fact is changed only if it is still at that revision."),
+    "known": ("If-None-Match", "An ETag from an earlier response. The status is 304 if nothing has changed."),
+    "once": (
+        "Idempotency-Key",
+        "Any unique text. A request that is repeated with the same key within a day runs only once.",
+    ),
 }
 
-# Programs are generated from the document: a schema keeps the name that it was published under.
+# Clients are generated from this document, so a renamed type keeps its published schema name.
 _PUBLISHED_NAMES = {
     "AdminResolution": "PersonsWord",
     "AuditSuggestion": "ToSettle",
@@ -66,27 +69,25 @@ _PUBLISHED_NAMES = {
 
 
 def schema_name(kind: type) -> str:
-    """What the schema of a type is called."""
     return _PUBLISHED_NAMES.get(kind.__name__, kind.__name__)
 
 
 def document(routes: Iterable[HttpRoute]) -> Schema:
-    """The whole document, as plain data."""
     routes = tuple(routes)
     types = {kind for route in routes for kind in (route.operation.request, route.operation.response)}
     ordered = sorted(types | {SyncMessage}, key=lambda kind: kind.__name__)
-    _, made = msgspec.json.schema_components(
+    _, components = msgspec.json.schema_components(
         ordered, schema_hook=schema_custom, ref_template="#/components/schemas/{name}"
     )
-    schemas = {_PUBLISHED_NAMES.get(name, name): _with_published_names(schema) for name, schema in made.items()}
-    found: dict[str, Schema] = {}
+    schemas = {_PUBLISHED_NAMES.get(name, name): _apply_published_names(schema) for name, schema in components.items()}
+    paths: dict[str, Schema] = {}
     taken: set[str] = set()
     for route in routes:
-        described = _operation(route, schemas, taken)
-        found.setdefault(route.path, {})[route.method.lower()] = described
-    found["/v1/sync"] = {"post": _describe_sync()}
+        described = _describe_operation(route, schemas, taken)
+        paths.setdefault(route.path, {})[route.method.lower()] = described
+    paths["/v1/sync"] = {"post": _describe_sync()}
     answers = {schema_name(kind) for kind in types} - {schema_name(route.operation.request) for route in routes}
-    used = _used({name: schemas[name] for name in answers} | {"": found}, schemas)
+    used = _find_referenced_schemas({name: schemas[name] for name in answers} | {"": paths}, schemas)
     return {
         "openapi": "3.1.0",
         "info": {
@@ -98,25 +99,25 @@ def document(routes: Iterable[HttpRoute]) -> Schema:
         "servers": [{"url": "/"}],
         "security": [{"key": []}],
         "tags": [{"name": subject} for subject in SUBJECTS],
-        "paths": found,
+        "paths": paths,
         "components": {
             "securitySchemes": {"key": {"type": "http", "scheme": "bearer", "description": "An API key: `ctx_…`."}},
-            "parameters": {name: _header(*told) for name, told in _HEADERS.items()},
-            "responses": {str(status): _refusal(status, told) for status, told in _REFUSALS.items()},
-            "schemas": {name: _cleaned(schemas[name]) for name in sorted(used)} | {"Problem": _PROBLEM},
+            "parameters": {name: _describe_header(*told) for name, told in _HEADERS.items()},
+            "responses": {str(status): _describe_error(status, told) for status, told in _REFUSALS.items()},
+            "schemas": {name: _clean_schema(schemas[name]) for name in sorted(used)} | {"Problem": _PROBLEM},
         },
     }
 
 
-def _operation(route: HttpRoute, schemas: dict[str, Schema], taken: set[str]) -> Schema:
+def _describe_operation(route: HttpRoute, schemas: dict[str, Schema], taken: set[str]) -> Schema:
     operation = route.operation
     summary, _, more = operation.about.partition("\n")
     name = operation.method if operation.method not in taken else f"{operation.method}_by_{route.method.lower()}"
     while name in taken:
         name += "_also"
     taken.add(name)
-    fields = _fields(route, schemas[schema_name(operation.request)])
-    # Whether a node works is told to everybody.
+    fields = _build_request_schema(route, schemas[schema_name(operation.request)])
+    # Health endpoints are outside /v1 and need no API key.
     keyed = route.path.startswith("/v1/")
     described: Schema = {
         "operationId": name,
@@ -124,16 +125,16 @@ def _operation(route: HttpRoute, schemas: dict[str, Schema], taken: set[str]) ->
         "summary": summary,
         "description": " ".join([more.strip(), f"Needs the scope `{operation.scope}`." if keyed else ""]).strip(),
         "security": [{"key": [operation.scope]}] if keyed else [],
-        "parameters": [*_parameters(route, fields), *_headers(route)],
-        "responses": _responses(route),
+        "parameters": [*_describe_parameters(route, fields), *_list_header_refs(route)],
+        "responses": _describe_responses(route),
     }
     if route.method not in BY_QUERY:
-        described["requestBody"] = _body(route, fields)
+        described["requestBody"] = _describe_body(route, fields)
     return described
 
 
 def _describe_sync() -> Schema:
-    """`POST /v1/sync`, which is not in the catalog of operations."""
+    """Describe `POST /v1/sync`, which is not in the catalog of operations."""
     content = {"application/json": {"schema": {"$ref": f"#/components/schemas/{schema_name(SyncMessage)}"}}}
     refusals = {str(status): {"$ref": f"#/components/responses/{status}"} for status in _REFUSALS if status != 412}
     return {
@@ -149,35 +150,35 @@ def _describe_sync() -> Schema:
 
 
 def subject(path: str) -> str:
-    """What a route is about, by the first word behind the version."""
+    """Return a route's tag, from the first path segment after the version."""
     word = path.removeprefix("/v1").split("/")[1]
     return next((subject for subject, words in SUBJECTS.items() if word in words), "node")
 
 
-def _fields(route: HttpRoute, schema: Schema) -> Schema:
-    """The schema of what a route takes: never a private key."""
+def _build_request_schema(route: HttpRoute, schema: Schema) -> Schema:
+    """Return a route's request schema without its private key fields."""
     private = {field.name for field in file_fields.file_fields(route.operation.request) if field.use == "private"}
     return {
-        **_cleaned(schema),
-        "properties": {name: part for name, part in _cleaned(schema)["properties"].items() if name not in private},
+        **_clean_schema(schema),
+        "properties": {name: part for name, part in _clean_schema(schema)["properties"].items() if name not in private},
     }
 
 
-def _parameters(route: HttpRoute, schema: Schema) -> list[Schema]:
-    """The fields in the path, and those in the query."""
-    found = []
+def _describe_parameters(route: HttpRoute, schema: Schema) -> list[Schema]:
+    """Describe the path and query parameters."""
+    parameters = []
     for name, part in schema["properties"].items():
         place = "path" if name in route.fields else "query"
         if place == "query" and route.method not in BY_QUERY:
             continue
         needed = place == "path" or name in schema.get("required", ())
-        plain = _without_null(part)
+        plain = _remove_null(part)
         about = plain.pop("description", "")
-        found.append({"name": name, "in": place, "required": needed, "description": about, "schema": plain})
-    return found
+        parameters.append({"name": name, "in": place, "required": needed, "description": about, "schema": plain})
+    return parameters
 
 
-def _headers(route: HttpRoute) -> list[Schema]:
+def _list_header_refs(route: HttpRoute) -> list[Schema]:
     wanted = {
         "match": route.conditional,
         "known": route.method == "GET",
@@ -186,8 +187,8 @@ def _headers(route: HttpRoute) -> list[Schema]:
     return [{"$ref": f"#/components/parameters/{name}"} for name in _HEADERS if wanted.get(name, True)]
 
 
-def _body(route: HttpRoute, schema: Schema) -> Schema:
-    """The body as JSON; where an operation reads files also with them as parts."""
+def _describe_body(route: HttpRoute, schema: Schema) -> Schema:
+    """Describe the JSON body, and the multipart alternative if the operation reads files."""
     inside = {name: part for name, part in schema["properties"].items() if name not in route.fields}
     needed = [name for name in schema.get("required", ()) if name not in route.fields]
     asked: Schema = {"type": "object", "properties": inside, "required": needed, "additionalProperties": False}
@@ -201,7 +202,7 @@ def _body(route: HttpRoute, schema: Schema) -> Schema:
     return {"required": bool(needed), "content": content}
 
 
-def _responses(route: HttpRoute) -> Schema:
+def _describe_responses(route: HttpRoute) -> Schema:
     answer: Schema = {"$ref": f"#/components/schemas/{schema_name(route.operation.response)}"}
     content: Schema = {"application/json": {"schema": answer}}
     if route.carries:
@@ -210,96 +211,101 @@ def _responses(route: HttpRoute) -> Schema:
         }
     headers: Schema = {}
     if route.method == "GET" or route.form.revised:
-        headers["ETag"] = {"description": "What tells this answer from others.", "schema": {"type": "string"}}
+        headers["ETag"] = {
+            "description": "The version of this response, for conditional requests.",
+            "schema": {"type": "string"},
+        }
     if route.form.pages:
         headers["Link"] = {"description": "The next page, as `rel=next`.", "schema": {"type": "string"}}
-    found: Schema = {"200": {"description": "Done", "headers": headers, "content": content}}
+    successes: Schema = {"200": {"description": "Done", "headers": headers, "content": content}}
     if route.form.member is not None:
-        place = {"Location": {"description": "Where it is found.", "schema": {"type": "string"}}}
-        found["201"] = {"description": "Made", "headers": headers | place, "content": content}
+        place = {"Location": {"description": "The URL of the created resource.", "schema": {"type": "string"}}}
+        successes["201"] = {"description": "Made", "headers": headers | place, "content": content}
     if route.method == "GET":
-        found["304"] = {"description": "Nothing changed since the ETag in If-None-Match"}
+        successes["304"] = {"description": "Nothing changed since the ETag in If-None-Match"}
     absent = {412} if not route.conditional else set()
     absent |= {422} if not route.carries else set()
     absent |= {413, 415} if route.method in BY_QUERY else set()
     refusals = (str(status) for status in _REFUSALS if status not in absent)
-    return found | {status: {"$ref": f"#/components/responses/{status}"} for status in refusals}
+    return successes | {status: {"$ref": f"#/components/responses/{status}"} for status in refusals}
 
 
-def _header(name: str, about: str) -> Schema:
+def _describe_header(name: str, about: str) -> Schema:
     return {"name": name, "in": "header", "required": False, "description": about, "schema": {"type": "string"}}
 
 
-def _refusal(status: int, told: str) -> Schema:
+def _describe_error(status: int, description: str) -> Schema:
     kinds = [kind for kind, error in BY_KIND.items() if by_kind(STATUSES, error) == status]
     listed = f": {', '.join(f'`{kind}`' for kind in kinds)}" if kinds else ""
     schema = {"$ref": "#/components/schemas/Problem"}
-    return {"description": told + listed, "content": {"application/problem+json": {"schema": schema}}}
+    return {"description": description + listed, "content": {"application/problem+json": {"schema": schema}}}
 
 
 _PROBLEM: Schema = {
     "type": "object",
-    "description": "What went wrong, as RFC 9457 has it.",
+    "description": "An error, as problem details (RFC 9457).",
     "required": ["type", "title", "status", "detail", "kind", "hint"],
     "properties": {
-        "type": {"type": "string", "description": "`urn:cortex:error:` and the kind."},
+        "type": {"type": "string", "description": "`urn:cortex:error:` followed by the kind."},
         "title": {"type": "string"},
         "status": {"type": "integer"},
-        "detail": {"type": "string", "description": "What was found."},
-        "kind": {"type": "string", "enum": list(BY_KIND), "description": "Stable: what programs look at."},
+        "detail": {"type": "string", "description": "A description of the error."},
+        "kind": {"type": "string", "enum": list(BY_KIND), "description": "A stable identifier for programs to check."},
         "hint": {"type": "string", "description": "What to do about it; may be empty."},
-        "retry_after_ms": {"type": "integer", "description": "When trying again may help."},
+        "retry_after_ms": {"type": "integer", "description": "How long to wait before retrying."},
     },
 }
 
 
-def _cleaned(schema: Any) -> Any:
-    """A schema with patterns as JSON Schema has them, and its texts without the indentation of the source."""
+def _clean_schema(schema: Any) -> Any:
+    """Convert patterns to JSON Schema syntax, drop titles, and collapse whitespace in descriptions."""
     if isinstance(schema, list):
-        return [_cleaned(part) for part in schema]
+        return [_clean_schema(part) for part in schema]
     if not isinstance(schema, dict):
         return schema
-    found = {word: _cleaned(part) for word, part in schema.items() if word != "title" or not isinstance(part, str)}
-    if isinstance(pattern := found.get("pattern"), str):
-        found["pattern"] = json_pattern(pattern)
-    if isinstance(about := found.get("description"), str):
-        found["description"] = re.sub(r"\s+", " ", about).strip()
-    return found
+    cleaned = {
+        word: _clean_schema(part) for word, part in schema.items() if word != "title" or not isinstance(part, str)
+    }
+    if isinstance(pattern := cleaned.get("pattern"), str):
+        cleaned["pattern"] = json_pattern(pattern)
+    if isinstance(about := cleaned.get("description"), str):
+        cleaned["description"] = re.sub(r"\s+", " ", about).strip()
+    return cleaned
 
 
-def _with_published_names(schema: Any) -> Any:
+def _apply_published_names(schema: Any) -> Any:
     if isinstance(schema, list):
-        return [_with_published_names(part) for part in schema]
+        return [_apply_published_names(part) for part in schema]
     if not isinstance(schema, dict):
         return schema
-    found = {word: _with_published_names(part) for word, part in schema.items()}
-    if isinstance(reference := found.get("$ref"), str):
+    renamed = {word: _apply_published_names(part) for word, part in schema.items()}
+    if isinstance(reference := renamed.get("$ref"), str):
         place, _, name = reference.rpartition("/")
-        found["$ref"] = f"{place}/{_PUBLISHED_NAMES.get(name, name)}"
-    return found
+        renamed["$ref"] = f"{place}/{_PUBLISHED_NAMES.get(name, name)}"
+    return renamed
 
 
-def _without_null(schema: Schema) -> Schema:
-    """What a field takes in a query, where null is said by leaving it out."""
+def _remove_null(schema: Schema) -> Schema:
+    """Remove null from a query parameter's schema, since a query expresses null by omission."""
     options = [option for option in schema.get("anyOf", ()) if option != {"type": "null"}]
-    found = {word: part for word, part in schema.items() if word != "anyOf" and (word != "default" or part is not None)}
+    rest = {word: part for word, part in schema.items() if word != "anyOf" and (word != "default" or part is not None)}
     if len(options) == 1:
-        return {**options[0], **found}
-    return found | ({"anyOf": options} if options else {})
+        return {**options[0], **rest}
+    return rest | ({"anyOf": options} if options else {})
 
 
-def _used(within: Any, schemas: dict[str, Schema]) -> set[str]:
-    """The names of the schemas that something refers to, and of those that these refer to."""
-    found: set[str] = set()
+def _find_referenced_schemas(within: Any, schemas: dict[str, Schema]) -> set[str]:
+    """Return the names of all schemas that `within` refers to, directly or indirectly."""
+    names: set[str] = set()
     waiting = [within]
     while waiting:
         part = waiting.pop()
         if isinstance(part, dict):
             name = str(part.get("$ref", "")).removeprefix("#/components/schemas/")
-            if name in schemas and name not in found:
-                found.add(name)
+            if name in schemas and name not in names:
+                names.add(name)
                 waiting.append(schemas[name])
             waiting.extend(part.values())
         elif isinstance(part, list):
             waiting.extend(part)
-    return found
+    return names

@@ -1,8 +1,8 @@
-"""Answers as they were sent, for a caller who asks the same again while nothing at all was committed to the file.
+"""A cache of encoded responses for identical requests, valid until the next commit to the database.
 
-What an operation keeps (runtime/answer_cache.py) survives commits that do not concern it, and costs looking at the
-request. Here any commit, of any process, ends everything, so that a question costs no more than comparing its bytes:
-neither its key nor its answer can have changed.
+The query cache (runtime/answer_cache.py) survives unrelated commits, but requires decoding the request. This cache is
+cleared by any commit from any process, so neither the API key nor the result can have changed, and a hit needs only a
+comparison of the request's bytes.
 """
 
 from collections.abc import Callable
@@ -19,12 +19,12 @@ from cortex.server.request_info import RequestInfo
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import HttpRoute
 
-# Answers that are kept as they were sent, with their questions: all together, and one.
+# The size limits for the whole cache and for one entry, including the requests.
 REPLIES_BYTES_MAX = 8 << 20
 REPLY_BYTES_MAX = 1 << 20
 
-# The headers that an answer depends on.
-_DECIDING = frozenset({
+# The request headers that a response depends on.
+_VARY_HEADERS = frozenset({
     b"authorization", b"if-none-match", b"content-type", b"content-encoding", AGENT.encode(), PROJECT.encode()
 })  # fmt: skip
 
@@ -33,7 +33,7 @@ Question = tuple[str, bytes, bytes, tuple[tuple[bytes, bytes], ...], bytes]
 
 
 @dataclass(frozen=True, slots=True)
-class _Sent:
+class _CacheEntry:
     reply: EncodedResponse
     until: str
     lacking: str | None
@@ -43,43 +43,43 @@ class _Sent:
 
 
 class ResponseCache:
-    """The last answers that were sent. To be used on one event loop."""
+    """A cache of recent responses. Use it on one event loop."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._version: int | None = None
-        self._held: dict[Question, _Sent] = {}
-        # Where questions with a body were sent to: for others it need not be there yet.
+        self._entries: dict[Question, _CacheEntry] = {}
+        # The paths with a cached POST. For other paths, a lookup does not need to wait for the body.
         self._posted: set[bytes] = set()
         self._bytes = 0
         context.answers.followers.append(self._clear)
 
     def __len__(self) -> int:
-        return len(self._held)
+        return len(self._entries)
 
     def has_body(self, scope: Scope) -> bool:
-        """Whether the body has to be there before `get` is asked."""
+        """Check whether the body must be read before calling `get`."""
         return scope["method"] == "POST" and scope["raw_path"] in self._posted
 
-    def get(self, scope: Scope, body: bytes, seen: RequestInfo) -> EncodedResponse | None:
-        """The answer to a GET or a POST, if it is what looking again would give; else None."""
-        if not self._held:
+    def get(self, scope: Scope, body: bytes, info: RequestInfo) -> EncodedResponse | None:
+        """Return the cached response to a GET or POST if it is still valid, and otherwise None."""
+        if not self._entries:
             return None
-        known = self._held.get(_question(scope, body))
-        if known is None:
+        entry = self._entries.get(_build_cache_key(scope, body))
+        if entry is None:
             return None
         if self._context.database.version() != self._version:
             self._clear()
             return None
         if (
-            known.until <= self._context.now()
-            or known.lacking != self._context.semantic_index.embedder.unavailable_reason()
+            entry.until <= self._context.now()
+            or entry.lacking != self._context.semantic_index.embedder.unavailable_reason()
         ):
             return None
-        seen.route, seen.key = known.route, known.key
-        known.count()
+        info.route, info.key = entry.route, entry.key
+        entry.count()
         self._context.answers.repeat()
-        return known.reply
+        return entry.reply
 
     def put(
         self,
@@ -90,17 +90,17 @@ class ResponseCache:
         answer: Struct,
         reply: EncodedResponse,
     ) -> None:
-        """Keep an answer that was kept before it was sent. Not for a key whose requests are counted."""
+        """Cache a response whose result is in the query cache, unless the API key is rate-limited."""
         until, version = self._context.answers.valid_until(answer), self._context.database.version()
         if until is None or version is None or admitted.per_minute is not None:
             return
         if version != self._version:
-            # The answer was looked up before `version` was: it counts from the next time on.
+            # The result may predate this `version`, so start caching with the next response.
             self._clear()
             self._version = version
             return
-        question = _question(scope, body)
-        # Questions count too: they may be longer than their answers.
+        question = _build_cache_key(scope, body)
+        # Count the request too, as it may be larger than the response.
         _, path, query, headers, _ = question
         size = len(reply.body) + len(path) + len(query) + len(body) + sum(len(value) for _, value in headers)
         if size > REPLY_BYTES_MAX:
@@ -110,19 +110,19 @@ class ResponseCache:
         if scope["method"] == "POST":
             self._posted.add(path)
         self._bytes += size
-        # Now and then the key is looked at again, which writes down that it is in use.
+        # Expire the entry periodically, so that the API key is checked again and its last use is recorded.
         until = min(until, times.later(self._context.now(), seconds=limits.KEY_USED_SECONDS))
         until = min(until, admitted.grant.expires_at or times.LAST)
         series = metrics.OPERATIONS.labels(route.operation.name, "rest", "ok")
         lacking = self._context.semantic_index.embedder.unavailable_reason()
-        self._held[question] = _Sent(reply, until, lacking, route.path, admitted.grant.key, series.inc)
+        self._entries[question] = _CacheEntry(reply, until, lacking, route.path, admitted.grant.key, series.inc)
 
     def _clear(self) -> None:
-        self._held.clear()
+        self._entries.clear()
         self._posted.clear()
         self._bytes = 0
 
 
-def _question(scope: Scope, body: bytes) -> Question:
-    deciding = tuple(pair for pair in scope["headers"] if pair[0] in _DECIDING)
+def _build_cache_key(scope: Scope, body: bytes) -> Question:
+    deciding = tuple(pair for pair in scope["headers"] if pair[0] in _VARY_HEADERS)
     return scope["method"], scope["raw_path"], scope["query_string"], deciding, body

@@ -1,4 +1,4 @@
-"""What goes back: the answer of an operation with its status and headers, prepared for each route once."""
+"""Encoding of operation results as HTTP responses, with header rules prepared once per route."""
 
 import hashlib
 import re
@@ -17,9 +17,9 @@ Headers = list[tuple[bytes, bytes]]
 
 _TYPE = (b"content-type", b"application/json")
 _PLAIN = (b"x-content-type-options", b"nosniff")
-# What was answered to one key is for nobody else; it may be kept, and asked after by its tag.
-_KEPT = (b"cache-control", b"private, no-cache")
-# Of what was done or made nothing may be kept.
+# A response is private to its API key. Clients may cache it, but must revalidate with its ETag.
+_REVALIDATE = (b"cache-control", b"private, no-cache")
+# Responses to writes, and downloads, must not be cached.
 UNKEPT = (_PLAIN, (b"cache-control", b"no-store"))
 
 _TAG = re.compile(r'(?:W/)?"([^"]*)"')
@@ -28,7 +28,7 @@ _REVISION = re.compile(r"([1-9][0-9]{0,15})(?:-[0-9a-f]+)?")
 
 @dataclass(frozen=True)
 class EncodedResponse:
-    """An answer as it is sent."""
+    """A response that is ready to send."""
 
     status: int
     headers: Headers
@@ -37,10 +37,10 @@ class EncodedResponse:
 
 @dataclass(frozen=True)
 class ResponseHeaders:
-    """What the answers of a route say in headers.
+    """The headers that a route's responses need.
 
-    `revised`: their tag names the revision of a fact. `pages`: they may have a next page. `member`: the path below
-    which what was made is found, and the field that names it.
+    `revised` means that the ETag contains a fact's revision, and `pages` that there may be a next page. `member` holds
+    the collection path and the ID field from which the Location of a created resource is built.
     """
 
     revised: bool
@@ -49,9 +49,9 @@ class ResponseHeaders:
 
 
 def response_headers(operation: Operation, member: tuple[str, str] | None) -> ResponseHeaders:
-    """The form of an operation's answers."""
+    """Determine which headers an operation's responses need."""
     answered, asked = operation.response.__struct_fields__, operation.request.__struct_fields__
-    # In code memory a revision is that of a tree, which no If-Match can name.
+    # In code memory, `revision` refers to a tree and cannot be used with If-Match.
     about_facts = operation.order != "home"
     return ResponseHeaders(
         revised=about_facts and "revision" in answered and "id" in answered,
@@ -63,22 +63,22 @@ def response_headers(operation: Operation, member: tuple[str, str] | None) -> Re
 def get_response(
     form: ResponseHeaders, path: str, query: bytes, headers: Mapping[str, str], answer: Struct
 ) -> EncodedResponse:
-    """The reply to a GET: with a tag, by which a client may ask whether anything changed."""
+    """Encode the response to a GET with an ETag, or return 304 if it matches If-None-Match."""
     body = msgspec.json.encode(answer)
     tag = f'"{hashlib.blake2b(body, digest_size=12).hexdigest()}"'
     if form.revised:
         tag = f'"{answer.revision}-{tag[1:]}'  # type: ignore[attr-defined]
     known = headers.get("if-none-match")
     if known is not None and (known.strip() == "*" or tag[1:-1] in _TAG.findall(known)):
-        return EncodedResponse(304, [(b"etag", tag.encode()), _KEPT], b"")
-    sent = [_TYPE, (b"content-length", b"%d" % len(body)), _PLAIN, _KEPT, (b"etag", tag.encode())]
+        return EncodedResponse(304, [(b"etag", tag.encode()), _REVALIDATE], b"")
+    sent = [_TYPE, (b"content-length", b"%d" % len(body)), _PLAIN, _REVALIDATE, (b"etag", tag.encode())]
     if form.pages and (following := answer.next) is not None:  # type: ignore[attr-defined]
-        sent.append((b"link", _next(path, query, following)))
+        sent.append((b"link", _build_next_link(path, query, following)))
     return EncodedResponse(200, sent, body)
 
 
 def change_response(form: ResponseHeaders, answer: Struct) -> EncodedResponse:
-    """The reply to every other method: 201 with the place of what was made, where something was."""
+    """Encode the response to any other method, as 201 with a Location if a resource was created."""
     body = msgspec.json.encode(answer)
     sent = [_TYPE, (b"content-length", b"%d" % len(body)), *UNKEPT]
     if form.revised:
@@ -92,21 +92,25 @@ def change_response(form: ResponseHeaders, answer: Struct) -> EncodedResponse:
 
 
 def revision(condition: str) -> int | None:
-    """The revision that an `If-Match` names; None for any. Raises HttpError for what no fact can have."""
+    """Return the revision in an If-Match header, or None for `*`. Raises HttpError if it is not a fact's ETag."""
     if condition.strip() == "*":
         return None
-    found = [_REVISION.fullmatch(tag) for tag in _TAG.findall(condition)]
-    revisions = {int(tag[1]) for tag in found if tag is not None}
+    matches = [_REVISION.fullmatch(tag) for tag in _TAG.findall(condition)]
+    revisions = {int(tag[1]) for tag in matches if tag is not None}
     if len(revisions) > 1:
-        raise Invalid(f"If-Match names {len(revisions)} revisions", "give the ETag of one")
+        raise Invalid(f"If-Match names {len(revisions)} revisions", "send a single ETag")
     if not revisions:
         raise HttpError(
-            f"{condition[:60]!r} is not the ETag of a fact", "give the one that came with the fact", status=412
+            f"{condition[:60]!r} is not the ETag of a fact", "send the ETag that was returned with the fact", status=412
         )
     return revisions.pop()
 
 
-def _next(path: str, query: bytes, cursor: str) -> bytes:
-    """The address of the following page: the same query with another cursor."""
-    kept = "&".join(part for part in query.decode("latin-1").split("&") if part and not part.startswith("cursor="))
-    return f'<{path}?{kept}{"&" if kept else ""}{urlencode({"cursor": cursor})}>; rel="next"'.encode("latin-1")
+def _build_next_link(path: str, query: bytes, cursor: str) -> bytes:
+    """Build the Link header for the next page, which is the same query with a new cursor."""
+    parameters = "&".join(
+        part for part in query.decode("latin-1").split("&") if part and not part.startswith("cursor=")
+    )
+    return f'<{path}?{parameters}{"&" if parameters else ""}{urlencode({"cursor": cursor})}>; rel="next"'.encode(
+        "latin-1"
+    )

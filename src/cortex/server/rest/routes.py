@@ -1,4 +1,4 @@
-"""Which operation a method and a path lead to."""
+"""The mapping from HTTP methods and paths to operations."""
 
 import re
 from collections.abc import Iterable
@@ -19,21 +19,21 @@ _FIELD = re.compile(r"\{([a-z_]+)\}")
 
 @dataclass(frozen=True)
 class HttpRoute:
-    """One route of an operation. `fields` are those that stand in the path."""
+    """One route of an operation. `fields` are the placeholders in its path."""
 
     method: str
     path: str
     operation: Operation
     read: Reader
     form: ResponseHeaders
-    # Whether it may be made a condition that a fact is at some revision.
+    # Whether the route supports If-Match on a fact's revision.
     conditional: bool
-    # Whether files travel with its requests or answers.
+    # Whether the route uploads or downloads files.
     carries: bool
 
     @property
     def timed(self) -> bool:
-        """Whether the deadline of the node holds. Files take as long as the line of their client does."""
+        """Whether the request deadline applies. File transfers are exempt, as they depend on the client's link."""
         return not self.carries and not self.operation.slow
 
     @property
@@ -42,13 +42,14 @@ class HttpRoute:
 
 
 def declared_routes(operations: Iterable[Operation]) -> tuple[HttpRoute, ...]:
-    """Every route there is."""
     operations = tuple(operations)
-    below = dict(filter(None, (_below(line.split(" ")[1]) for each in operations for line in each.http)))
-    return tuple(_declared(each, line, below) for each in operations for line in each.http)
+    below = dict(
+        filter(None, (_split_collection_path(line.split(" ")[1]) for each in operations for line in each.http))
+    )
+    return tuple(_build_route(each, line, below) for each in operations for line in each.http)
 
 
-def _declared(operation: Operation, line: str, below: dict[str, str]) -> HttpRoute:
+def _build_route(operation: Operation, line: str, below: dict[str, str]) -> HttpRoute:
     method, path = line.split(" ")
     return HttpRoute(
         method=method,
@@ -61,22 +62,22 @@ def _declared(operation: Operation, line: str, below: dict[str, str]) -> HttpRou
     )
 
 
-def _below(path: str) -> tuple[str, str] | None:
-    """The path of a collection, and the field that names a member of it below; None for other paths."""
+def _split_collection_path(path: str) -> tuple[str, str] | None:
+    """Split a path that ends in a placeholder into the collection path and the field name. Otherwise return None."""
     parent, _, last = path.rpartition("/")
     field = _FIELD.fullmatch(last)
     return (parent, field[1]) if field else None
 
 
 class RouteTable:
-    """Finds routes: whole paths at once, those with fields by their pattern."""
+    """A route lookup: static paths by dictionary, and paths with fields by pattern."""
 
     def __init__(self, routes: Iterable[HttpRoute]) -> None:
-        self._whole: dict[str, dict[str, HttpRoute]] = {}
+        self._static: dict[str, dict[str, HttpRoute]] = {}
         self._patterns: list[tuple[re.Pattern[str], dict[str, HttpRoute]]] = []
         patterned: dict[str, dict[str, HttpRoute]] = {}
         for route in routes:
-            place = (patterned if route.fields else self._whole).setdefault(route.path, {})
+            place = (patterned if route.fields else self._static).setdefault(route.path, {})
             assert route.method not in place, f"{route.method} {route.path} is declared twice"
             place[route.method] = route
         for path, methods in patterned.items():
@@ -87,22 +88,22 @@ class RouteTable:
             self._patterns.append((re.compile(pattern), methods))
 
     def find(self, path: str, raw_path: bytes) -> tuple[dict[str, HttpRoute], dict[str, str]]:
-        """The routes of a path by method, and the fields that it gives; none where nothing is there.
+        """Return a path's routes by method and its field values. Both are empty if nothing matches.
 
-        A slash within a field is percent-encoded, so patterns are compared with the path as it came. Raises Invalid for
-        a field that is no text.
+        Patterns match the raw path, because a slash inside a field is percent-encoded. Raises Invalid if a field is not
+        UTF-8.
         """
-        if (methods := self._whole.get(path)) is not None:
+        if (methods := self._static.get(path)) is not None:
             return methods, {}
-        came = raw_path.decode("latin-1")
+        encoded_path = raw_path.decode("latin-1")
         for pattern, methods in self._patterns:
-            if found := pattern.fullmatch(came):
-                return methods, {name: _text(value) for name, value in found.groupdict().items()}
+            if match := pattern.fullmatch(encoded_path):
+                return methods, {name: _unquote_segment(value) for name, value in match.groupdict().items()}
         return {}, {}
 
 
-def _text(segment: str) -> str:
+def _unquote_segment(segment: str) -> str:
     try:
         return unquote(segment, errors="strict")
     except UnicodeDecodeError:
-        raise Invalid("the path is not percent-encoded UTF-8", "encode what is not ASCII as UTF-8") from None
+        raise Invalid("the path is not percent-encoded UTF-8", "percent-encode non-ASCII characters as UTF-8") from None

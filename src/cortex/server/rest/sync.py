@@ -1,4 +1,4 @@
-"""`POST /v1/sync` for callers with an API key. Not in the catalog: it is HTTP only, with compressed bodies."""
+"""`POST /v1/sync` for callers with an API key. It is not a catalog operation, being HTTP-only and compressed."""
 
 import asyncio
 from collections.abc import Mapping
@@ -14,25 +14,25 @@ from cortex.ops.sync.exchange import decode_message, encode_message
 from cortex.server.rest import bodies
 from cortex.server.rest.responses import EncodedResponse
 
-# Messages that are held unpacked at one time, and the bytes of those that wait their turn.
+# The number of messages that may be decompressed at once, and the total bytes of those that are waiting.
 ANSWERING_MAX = 2
 WAITING_BYTES_MAX = 64 << 20
 
 
 class SyncRoute:
-    """Answers sync messages, a few at a time. To be used on one event loop."""
+    """The handler for sync messages, with limited concurrency. Use it on one event loop."""
 
     def __init__(self) -> None:
         self._turns = asyncio.Semaphore(ANSWERING_MAX)
         self._waiting_bytes = 0
 
     async def answer(self, ctx: Context, headers: Mapping[str, str], receive: Receive) -> EncodedResponse:
-        """The reply to the message in the body, deflated if the caller accepts that."""
-        key_rules.check_key(ctx.caller.grant)  # before anything is read or unpacked
+        """Return the reply to a sync message, compressed with deflate if the caller accepts that."""
+        key_rules.check_key(ctx.caller.grant)  # check before reading or decompressing
         compressed = headers.get("content-encoding", "").strip().lower() in compression.CODINGS
         body = await bodies.read({**headers, "content-encoding": "identity"} if compressed else headers, receive)
         if self._waiting_bytes + len(body) > WAITING_BYTES_MAX:
-            raise Unavailable("too many nodes sync at once", "send it again", retry_after_ms=1_000)
+            raise Unavailable("too many devices are syncing at once", "send it again", retry_after_ms=1_000)
         self._waiting_bytes += len(body)
         try:
             async with self._turns:

@@ -1,1 +1,1 @@
-"""The pages of code memory, which are imported when the first of them is opened."""
+"""The code memory pages, imported when the first of them is opened."""

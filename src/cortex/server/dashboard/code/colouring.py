@@ -1,4 +1,4 @@
-"""Marks comments, strings, keywords and changes in source, in linear time. A wrong guess only costs a colour."""
+"""Approximate, linear-time highlighting of comments, strings, keywords and changes in source code."""
 
 import re
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ from cortex.code.syntax.detection import detect_language
 # The pieces of one line, each with its CSS class or "".
 ColouredLine: TypeAlias = list[tuple[str, str]]
 
-# A longer text stays plain: its pieces would make a page of many megabytes.
+# Longer text is not highlighted, because the markup would make the page many megabytes.
 _COLOURED_CHARS_MAX = 200_000
 
 _KEYWORDS = """False None True and as assert async await break case catch class const continue def defer do elif else
@@ -38,7 +38,7 @@ _TOKENS = {
 
 
 def colour_source(text: str, path: str) -> list[ColouredLine]:
-    """The lines of source from the file at `path`."""
+    """Split source text into highlighted lines. `path` determines the language."""
     lines: list[ColouredLine] = [[]]
     for kind, piece in _split_tokens(text.replace("\r\n", "\n").removesuffix("\n"), detect_language(path) or ""):
         head, *rest = piece.split("\n")
@@ -48,7 +48,7 @@ def colour_source(text: str, path: str) -> list[ColouredLine]:
 
 
 def split_change(base: str, text: str) -> tuple[str, str, str]:
-    """`text` in three parts, of which the middle one holds every word that differs from `base`."""
+    """Split `text` into three parts, of which the middle one contains every word that differs from `base`."""
     old, new = (re.findall(r"\w+|\W", one) for one in (base, text))
     start = _count_common_start(old, new)
     end = len(new) - _count_common_start(old[start:][::-1], new[start:][::-1])

@@ -1,4 +1,4 @@
-"""A unit with its callers, callees and impact; the dependencies of a file or folder; cycles."""
+"""Pages for a symbol's callers, callees and impact, for file and folder dependencies, and for cycles."""
 
 import posixpath
 from collections import Counter
@@ -19,7 +19,7 @@ _IMPORTS_MAX = 20_000
 
 
 async def show_unit(visit: WorkspaceVisit) -> Response:
-    """The page of the unit that `name` stands for, with its overloads. Several units are offered as a list."""
+    """Show the symbol that `name` refers to, with its overloads. If several symbols match, list them."""
     listing = await visit.ask(questions.ShowCode(name=visit.read_text("name"), max_tokens=_SOURCE_TOKENS))
     if len({unit.address for unit in listing.units}) != 1:
         return visit.render("matches", listing=listing)
@@ -46,7 +46,7 @@ async def show_unit(visit: WorkspaceVisit) -> Response:
 
 
 async def show_dependencies(visit: WorkspaceVisit) -> Response:
-    """What crosses the border of a file or folder. For the whole tree: its files, ranked by imports."""
+    """Show the imports into and out of a file or folder. For the whole tree, rank its files by imports."""
     path = visit.read_text("path")
     report = await visit.ask(questions.ListDependencies(path=f"./{path}", limit=_IMPORTS_MAX))
     imported = Counter(link.target for link in report.dependencies).most_common()
@@ -67,7 +67,7 @@ async def show_cycles(visit: WorkspaceVisit) -> Response:
 
 
 def _build_branches(visit: WorkspaceVisit, units: Sequence[RelatedUnit]) -> list[PictureNode]:
-    """The units one edge away, each with those beyond it. Overloads share an address, and so a box."""
+    """Build nodes for the direct neighbours, each with its own neighbours. Overloads share one box."""
     near: dict[str, PictureNode] = {}
     beyond: dict[str, dict[str, PictureNode]] = {}
     for unit in units:

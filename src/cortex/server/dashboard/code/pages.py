@@ -1,4 +1,4 @@
-"""Which function answers `/code`, `/code/WORKSPACE` and `/code/WORKSPACE/PAGE`."""
+"""Routing for `/code`, `/code/WORKSPACE` and `/code/WORKSPACE/PAGE`."""
 
 from collections.abc import Awaitable, Callable
 
@@ -38,5 +38,5 @@ async def answer_request(method: str, request: PageRequest) -> Response:
         return await workspace_pages.show_workspaces(request)
     page = _PAGES.get((method, request.path.get("page", "")))
     if page is None:
-        raise NotFound("there is no such page", "Code in the menu leads to those there are")
+        raise NotFound("page not found", "open Code from the menu")
     return await page(WorkspaceVisit(request, request.path["workspace"], request.query.get("tree") or None))

@@ -1,6 +1,6 @@
-"""Lays out the graph around one node in columns: what leads to it on the left, what it leads to on the right.
+"""Column layout of the graph around one node, with incoming edges on the left and outgoing edges on the right.
 
-Each side is drawn as a tree, so no two lines cross; a node that is reached in two ways appears twice.
+Each side is drawn as a tree so that no lines cross. A node that is reachable in two ways appears twice.
 """
 
 from collections.abc import Sequence
@@ -14,13 +14,13 @@ _ROW_HEIGHT = 48
 _NEIGHBOURS_MAX = 8
 _ROWS_MAX = 12
 _TEXT_MARGINS = 20
-# Of the monospaced fonts that the style sheet gives the two lines of a box.
+# The character widths of the monospaced fonts that the style sheet uses for a box's two lines.
 _LABEL_CHAR_WIDTH, _DETAIL_CHAR_WIDTH = 7.3, 6.4
 
 
 @dataclass(frozen=True)
 class PictureNode:
-    """A box to draw. `style` is its CSS class and that of its line; `further` are the nodes one column further out."""
+    """A box to draw. `style` is the CSS class of the box and its arrow. `further` holds its nodes in the next column."""
 
     label: str
     detail: str
@@ -31,7 +31,7 @@ class PictureNode:
 
 @dataclass(frozen=True)
 class PictureBox:
-    """A node at the place of its top left corner, with texts that fit."""
+    """A positioned node: its top left corner, and its texts shortened to fit."""
 
     node: PictureNode
     x: float
@@ -54,7 +54,7 @@ class GraphPicture:
 
 
 def lay_out_picture(centre: PictureNode, left: Sequence[PictureNode], right: Sequence[PictureNode]) -> GraphPicture:
-    """Nodes that do not fit become a box that counts them, and links to the node that they belong to."""
+    """Lay out the graph. Nodes that do not fit are replaced by an "N more" box that links to their parent."""
     left, right = _trim_side(left, centre), _trim_side(right, centre)
     columns = _count_columns(left) + 1 + _count_columns(right)
     step = min(_BOX_WIDTH_MAX + _COLUMN_GAP, (_WIDTH + _COLUMN_GAP) // columns)
@@ -76,10 +76,10 @@ def _trim_side(nodes: Sequence[PictureNode], centre: PictureNode) -> list[Pictur
     return next(side for side in choices if _count_rows(side) <= _ROWS_MAX)
 
 
-def _trim_nodes(nodes: Sequence[PictureNode], most: int, owner: PictureNode) -> Sequence[PictureNode]:
-    if len(nodes) <= most:
+def _trim_nodes(nodes: Sequence[PictureNode], limit: int, owner: PictureNode) -> Sequence[PictureNode]:
+    if len(nodes) <= limit:
         return nodes
-    return [*nodes[: most - 1], PictureNode(f"{len(nodes) - most + 1:,} more", "", owner.link, "more")]
+    return [*nodes[: limit - 1], PictureNode(f"{len(nodes) - limit + 1:,} more", "", owner.link, "more")]
 
 
 def _count_rows(nodes: Sequence[PictureNode]) -> int:
@@ -116,5 +116,5 @@ def _draw_arrow(picture: GraphPicture, source: PictureBox, target: PictureBox) -
 
 
 def _shorten(text: str, chars: int) -> str:
-    """Cut out the middle: names that begin alike often differ at their end."""
+    """Shorten text in the middle, because similar names often differ only at the end."""
     return text if len(text) <= chars else f"{text[: chars // 2]}…{text[-((chars - 1) // 2) :]}"

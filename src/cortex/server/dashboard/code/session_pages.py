@@ -1,4 +1,4 @@
-"""Sessions side by side with the locks, one session's changes, and its merge with the conflicts."""
+"""Pages for work sessions and locks, a session's changes, and merging with conflict resolution."""
 
 from typing import cast
 
@@ -54,7 +54,7 @@ async def abandon_session(visit: WorkspaceVisit) -> Response:
 
 
 async def preview_merge(visit: WorkspaceVisit, fault: CortexError | None = None) -> Response:
-    """What a merge would do now. `fault` is why the form that was just sent has been refused."""
+    """Show what a merge would do now. `fault` is the error from the form that was just submitted."""
     job = jobs.PreviewMerge(
         session=visit.read_text("session"), strategy=_read_strategy(visit), patch=True, limit=_FILES_SHOWN
     )
@@ -78,8 +78,8 @@ async def merge_session(visit: WorkspaceVisit) -> Response:
 
 async def resolve_conflict(visit: WorkspaceVisit) -> Response:
     form, name = visit.request.form, visit.read_text("session")
-    take = cast("ResolutionChoice", form.get("take", ""))  # the operation checks it
-    # Browsers send CRLF; the merge gives the text the line ends of its file.
+    take = cast("ResolutionChoice", form.get("take", ""))  # validated by the operation
+    # Browsers send CRLF. The merge converts the text to the file's own line endings.
     text = form.get("text", "").replace("\r\n", "\n") if take == "text" else None
     conflict, strategy = visit.read_text("conflict"), _read_strategy(visit)
     try:
@@ -95,13 +95,13 @@ async def release_lock(visit: WorkspaceVisit) -> Response:
 
 
 def _read_strategy(visit: WorkspaceVisit) -> MergeStrategy:
-    return cast("MergeStrategy", visit.read_text("strategy") or "auto")  # the operation checks it
+    return cast("MergeStrategy", visit.read_text("strategy") or "auto")  # validated by the operation
 
 
 async def _read_status(
     visit: WorkspaceVisit, session: CodeSession, limit: int = _ITEMS_PER_SESSION
 ) -> tuple[SessionChanges | None, CortexError | None]:
-    """A session's changes, or why they cannot be read: one broken session must not hide the others."""
+    """Return a work session's changes or the error, so that one broken session does not hide the others."""
     try:
         return await visit.ask(jobs.ShowSessionStatus(session=session.name, limit=limit)), None
     except CortexError as error:
@@ -116,6 +116,6 @@ def _render_merge(visit: WorkspaceVisit, merge: SessionMerge, fault: CortexError
 
 
 def _choose_draft(conflict: TreeConflict) -> str:
-    """The text to start editing from; none if the page cannot show it exactly, since it would come back altered."""
+    """Return the initial text for editing, or "" if the page cannot show it exactly and would alter it."""
     text = conflict.proposal or conflict.theirs or conflict.ours or ""
     return "" if conflict.abridged or rendering.plain(text) != text else text

@@ -1,4 +1,4 @@
-"""Searching code, and browsing folders and files."""
+"""Pages for searching code and browsing folders and files."""
 
 from typing import cast, get_args
 
@@ -18,7 +18,7 @@ _OUTLINE_TOKENS = 30_000
 
 
 async def show_search(visit: WorkspaceVisit) -> Response:
-    """The form and its results. A query that cannot be run, such as half a pattern, is explained in their place."""
+    """Show the search form and its results, or the error for an invalid query."""
     request, modes = visit.request, get_args(SearchMode)
     hits = fault = None
     if query := request.asked("q"):
@@ -43,7 +43,7 @@ async def show_folder(visit: WorkspaceVisit) -> Response:
 
 
 async def show_file(visit: WorkspaceVisit) -> Response:
-    """A file's outline, and the page of its source that holds `line`."""
+    """Show a file's outline and the page of its source that contains `line`."""
     line = max(1, visit.read_number("line") or 1)
     first = line - (line - 1) % _LINES_PER_PAGE
     last = first + _LINES_PER_PAGE - 1

@@ -1,4 +1,4 @@
-"""The versions that were kept of files: the latest of all trees, those of one file, and restoring one."""
+"""Pages for listing and restoring stored versions of files."""
 
 from starlette.responses import Response
 
@@ -15,19 +15,21 @@ async def show_recent_versions(visit: WorkspaceVisit) -> Response:
 
 
 async def show_file_history(visit: WorkspaceVisit) -> Response:
-    """A file's versions, and what the chosen one changed. The first one is compared with the current one instead."""
+    """Show a file's versions and the chosen version's diff. The oldest version is compared with the current one."""
     path, number = visit.read_text("path"), visit.read_number("version")
     history = await visit.ask(ShowFileHistory(path=path, limit=_VERSIONS_SHOWN))
     versions = [version for version in history.versions if version.path == path]
     chosen = next((version for version in versions if number in (None, version.version)), None)
     if chosen is None:
-        raise NotFound(f"{path} has no such version among its latest", "`cortex vfs history` lists them all")
+        raise NotFound(
+            f"that version is not among the recent versions of {path}", "`cortex vfs history` lists them all"
+        )
     previous = next((version for version in versions if version.version < chosen.version), None)
     older, newer = (previous, chosen) if previous else (chosen, versions[0])
     differences = fault = None
     try:
         differences = await visit.ask(DiffFiles(path=path, version=older.version, to_version=newer.version))
-    except NotFound as error:  # the content of one side was not kept
+    except NotFound as error:  # one version's content was not stored
         fault = error
     return visit.render(
         "history",

@@ -1,4 +1,4 @@
-"""A request for a page of one workspace: its jobs, links and templates all get that workspace and tree."""
+"""A page request bound to one workspace and tree, which its jobs, links and templates all use."""
 
 from dataclasses import dataclass
 from typing import TypeVar
@@ -18,14 +18,14 @@ R = TypeVar("R", bound=Struct)
 
 @dataclass(frozen=True)
 class WorkspaceVisit:
-    """`tree` is None for the workspace's main tree."""
+    """A page request for a workspace. `tree` is None for the main tree."""
 
     request: PageRequest
     workspace: str
     tree: str | None
 
     async def ask(self, job: WorkspaceJob[R]) -> R:
-        """Run a job on this workspace and tree, with the permissions of the visitor's key."""
+        """Run a job on this workspace and tree, with the caller's permissions."""
         tree = {"tree": self.tree} if isinstance(job, TreeJob) else {}
         return await self.request.call(replace(job, workspace=self.workspace, **tree))
 
@@ -33,7 +33,7 @@ class WorkspaceVisit:
         return self.request.may(BY_NAME[operation])
 
     def read_text(self, name: str) -> str:
-        """A field of the query, unstripped because paths may end in spaces; empty if it is missing."""
+        """Return a query parameter, or "". It is not stripped, because paths may end in spaces."""
         return self.request.query.get(name, "")
 
     def read_number(self, name: str) -> int | None:
@@ -41,10 +41,10 @@ class WorkspaceVisit:
         try:
             return int(text) if text else None
         except ValueError:
-            raise Invalid(f"{name} is not a whole number", "use the links of the pages") from None
+            raise Invalid(f"{name} is not a whole number", "use the links on the page") from None
 
     def link(self, *page: str, **query: object) -> str:
-        """The address of a page of this workspace, in the same tree unless `query` names another."""
+        """Return the URL of a page of this workspace, in the same tree unless `query` names another."""
         return rendering.link("code", self.workspace, *page, **{"tree": self.tree, **query})
 
     def redirect(self, *page: str, **query: object) -> Response:
