@@ -102,7 +102,8 @@ def _database_exists(path: Path) -> bool:
         return False
     if not stat.S_ISREG(status.st_mode):
         raise Invalid(
-            f"{path} is a {'folder' if stat.S_ISDIR(status.st_mode) else 'device or pipe'}, not a database", "pass the path of a file"
+            f"{path} is a {'folder' if stat.S_ISDIR(status.st_mode) else 'device or pipe'}, not a database",
+            "pass the path of a file",
         )
     if status.st_nlink > 1:
         # Each hard link would get its own write-ahead log, and two logs for one file corrupt it.

@@ -282,7 +282,8 @@ def _back_up_before_migration(open_connection: Callable[[], apsw.Connection], pa
     target = next((name for name in names if stat_or_none(name) is None and not name.is_symlink()), None)
     if target is None:
         raise Unavailable(
-            f"cannot back up before migrating: {SCHEMA_COPIES_MAX} backups named {first}.* already exist", "remove the backups that you no longer need"
+            f"cannot back up before migrating: {SCHEMA_COPIES_MAX} backups named {first}.* already exist",
+            "remove the backups that you no longer need",
         )
     reader = open_connection()
     try:

@@ -62,7 +62,9 @@ class Readers:
     def submit(self, read: Callable[[Tx], Any]) -> ReadJob:
         """Queue `read` to run on its own snapshot. Raises Unavailable if the queue is full or the pool is closed."""
         if not self._slots.acquire(blocking=False):
-            raise Unavailable(f"the read queue is full ({limits.READ_QUEUE_MAX} reads are waiting)", "try again", retry_after_ms=100)
+            raise Unavailable(
+                f"the read queue is full ({limits.READ_QUEUE_MAX} reads are waiting)", "try again", retry_after_ms=100
+            )
         reading = ReadJob()
         self._adjust_waiting(1)
         try:

@@ -11,7 +11,9 @@ def caller_error(error: Exception, path: str) -> Exception:
         return translate(error, path)
     if isinstance(error, UnicodeDecodeError):
         # Cortex stores only valid UTF-8, so these bytes come from damage or another program.
-        return Corrupt(f"{path} is damaged (it contains text that is not UTF-8)", "restore a backup with `cortex restore FROM`")
+        return Corrupt(
+            f"{path} is damaged (it contains text that is not UTF-8)", "restore a backup with `cortex restore FROM`"
+        )
     if isinstance(error, StopIteration):
         # a future cannot carry StopIteration
         return Internal("a transaction raised StopIteration", "report this")
@@ -41,9 +43,7 @@ def _make_io_error(error: apsw.Error, path: str) -> CortexError:
     if getattr(error, "extendedresult", None) == apsw.SQLITE_IOERR_SHMSIZE:
         # SQLite could not grow the -shm file that backs its shared memory.
         return _make_disk_full_error(error, path)
-    return Unavailable(
-        f"disk I/O error on {path} ({error})", "check the disk, then run `cortex doctor`"
-    )
+    return Unavailable(f"disk I/O error on {path} ({error})", "check the disk, then run `cortex doctor`")
 
 
 def _make_read_only_error(_: apsw.Error, path: str) -> CortexError:
@@ -59,9 +59,7 @@ def _make_not_sqlite_error(_: apsw.Error, path: str) -> CortexError:
 
 
 def _make_open_error(error: apsw.Error, path: str) -> CortexError:
-    return Unavailable(
-        f"cannot open {path} ({error})", "check that its folder exists and is readable and writable"
-    )
+    return Unavailable(f"cannot open {path} ({error})", "check that its folder exists and is readable and writable")
 
 
 def _make_interrupted_error(_: apsw.Error, path: str) -> CortexError:

@@ -102,7 +102,11 @@ class Writer:
             if self._closed:
                 raise Unavailable(f"{self._path} is closed", "open it again")
             if self._queue.qsize() >= limits.QUEUE_OPS_MAX:
-                raise Unavailable(f"the write queue is full ({limits.QUEUE_OPS_MAX} writes are waiting)", "try again", retry_after_ms=100)
+                raise Unavailable(
+                    f"the write queue is full ({limits.QUEUE_OPS_MAX} writes are waiting)",
+                    "try again",
+                    retry_after_ms=100,
+                )
             self._queue.put(WriteJob(run, scope, loop, future, tracing.current_span()))
         return future
 

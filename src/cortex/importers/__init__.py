@@ -68,9 +68,7 @@ def read(path: Path, format: str, *, name: str, options: ReadOptions = DETECT_AL
     """
     if format not in FORMATS:
         near = difflib.get_close_matches(format[:64], FORMATS, n=1, cutoff=0.0)[0]
-        raise Invalid(
-            f"unknown format {format[:64]!r}", f"did you mean {near}? The formats are {', '.join(FORMATS)}"
-        )
+        raise Invalid(f"unknown format {format[:64]!r}", f"did you mean {near}? The formats are {', '.join(FORMATS)}")
     if not name.strip() or len(name) > limits.KEY_CHARS_MAX or not name.isprintable():
         raise Invalid(
             f"the file name {name[:64]!r} cannot be used in fact keys",

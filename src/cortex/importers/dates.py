@@ -50,9 +50,7 @@ def look_up_zone(name: str) -> tzinfo:
             return timezone(int(f"{offset[1]}1") * timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0)))
         return UTC if name.upper() in {"UTC", "Z"} else zoneinfo.ZoneInfo(name)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        raise Invalid(
-            f"unknown time zone {name[:40]!r}", "use a value such as Europe/Vienna, UTC or +01:00"
-        ) from None
+        raise Invalid(f"unknown time zone {name[:40]!r}", "use a value such as Europe/Vienna, UTC or +01:00") from None
 
 
 class DateReader:

@@ -105,9 +105,7 @@ def require_workbook(path: Path) -> None:
     """Raise Invalid for a ZIP file that is not an Excel workbook."""
     members = list_zip_members(path)
     if members is None:
-        raise Invalid(
-            f"{str(path)!r} is a damaged or truncated ZIP archive or workbook", "download or export it again"
-        )
+        raise Invalid(f"{str(path)!r} is a damaged or truncated ZIP archive or workbook", "download or export it again")
     if WORKBOOK not in members:
         what, hint = next((_ZIPPED[name] for name in members if name in _ZIPPED), ("a ZIP archive", _UNPACK))
         raise Invalid(f"cannot import {str(path)!r}: it is {what}", hint)

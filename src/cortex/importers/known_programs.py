@@ -77,7 +77,10 @@ _AS_LIST = "export the notes as CSV, JSON lines or Markdown"
 _UNREAD_KEYS = {
     "nbformat": ("a Jupyter notebook", "convert it with `jupyter nbconvert --to markdown`"),
     "cells.cell_type": ("a Jupyter notebook", "convert it with `jupyter nbconvert --to markdown`"),
-    "header products time": ("a Google Takeout activity log, such as Gemini's", "use --format jsonl to import its titles"),
+    "header products time": (
+        "a Google Takeout activity log, such as Gemini's",
+        "use --format jsonl to import its titles",
+    ),
     "agents.llm_config": ("a Letta agent file", _AS_LIST),
     "core_memory llm_config": ("a Letta agent file", _AS_LIST),
     "children.string": ("a Roam Research export", "export it as Markdown"),

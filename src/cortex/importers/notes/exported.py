@@ -127,7 +127,7 @@ def parse_file(path: Path, options: ReadOptions) -> ExportedFile:
 def _read_blocks(
     blocks: list[tuple[int, list[str]]], project: str, details: Mapping[str, Mapping[str, Any]]
 ) -> Iterator[Entry]:
-    """Convert blocks to entries. A type heading sets the type of new items below it, and any other new heading is text."""
+    """Convert blocks to entries. A type heading applies to new items below it. Any other new heading is text."""
     types = FACT_TYPES | {str(fields.get("type")).strip() for fields in details.values()}
     threads = {str(fields.get("thread")).strip() for fields in details.values()}
     kind = "knowledge"

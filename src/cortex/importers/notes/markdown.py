@@ -152,7 +152,7 @@ class _Note:
         return _Part(line, body, suffix, tuple(note_links), tuple(tags))
 
     def _take_observations(self, section: NoteSection) -> Iterator[_Part]:
-        """Yield a section's observations and blank their lines. Keys come from the text, so insertions change no keys."""
+        """Yield a section's observations and blank their lines. They are keyed by text, so keys stay stable."""
         for start in range(section.start, section.end):
             category = links.observation_category(self._prose[start])
             if category is None:
@@ -212,7 +212,9 @@ def read_lines(path: Path, options: ReadOptions) -> list[str]:
     text = files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX, options.encoding)
     count = text.count("\n") + 1
     if count > IMPORT_MARKDOWN_LINES_MAX:
-        raise TooLarge(f"{str(path)!r} has {count} lines, and the limit for Markdown is {IMPORT_MARKDOWN_LINES_MAX}", "split it")
+        raise TooLarge(
+            f"{str(path)!r} has {count} lines, and the limit for Markdown is {IMPORT_MARKDOWN_LINES_MAX}", "split it"
+        )
     return text.split("\n")
 
 

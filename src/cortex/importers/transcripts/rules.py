@@ -242,7 +242,7 @@ def _is_candidate(sentence: str) -> bool:
 
 
 def _split_typed(prompt: str) -> Iterator[tuple[str, str]]:
-    """Yield each typed sentence, with a copy that has quotations blanked. List items are prefixed with their heading."""
+    """Yield each typed sentence, with a copy that has quotations blanked. List items get their heading as a prefix."""
     heading = ("", "")
     for sentence, unquoted, begins_line in _split_sentences(prompt):
         if sentence.startswith(_ITEM):

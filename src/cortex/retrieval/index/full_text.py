@@ -173,7 +173,7 @@ def _split_terms(terms: tuple[str, ...]) -> tuple[list[str], tuple[str, ...]]:
 
 
 def unspaced_grams(text: str) -> str | None:
-    """Return the `grams` column: character pairs, the last character of each run, and attached words in other scripts."""
+    """Return the `grams` column: character pairs, the last character of each run, and attached other-script words."""
     if text.isascii():
         return None
     text = _compose_characters(text)

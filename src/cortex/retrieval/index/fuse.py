@@ -5,7 +5,7 @@ the range 0 to 1, and summed with a weight per list (Bruch, Gai and Ingber, "An 
 retrieval", TOIS 2023). `rrf` is reciprocal rank fusion, in which each list contributes 1 / (C + rank) with C = 5
 (Cormack, Clarke and Büttcher, SIGIR 2009). Both are normalized so that a result ranked first in every list scores 1.
 
-Ranks hide how far one result is ahead of the next. On the data sets in docs/benchmarks.md, reciprocal rank fusion puts
+Ranks hide how far one result is ahead of the next. On the benchmark data sets, reciprocal rank fusion puts
 fewer relevant results in the top five than vectors alone, while the convex combination puts more there.
 """
 

@@ -58,7 +58,7 @@ def holds_any(text: str) -> bool:
 
 
 def _is_plain_word(text: str) -> bool:
-    """Check for a word whose code points all precede the unspaced scripts, so that hooks can skip compiling a pattern."""
+    """Check for a word whose code points all precede the unspaced scripts, which avoids compiling a pattern."""
     return text.isalnum() and max(text) < _UNSPACED[0]
 
 

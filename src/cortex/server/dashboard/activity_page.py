@@ -11,7 +11,10 @@ from cortex.server.dashboard.request import PageRequest
 
 async def show_all(request: PageRequest) -> Response:
     """List the agent sessions with their counts and tokens, optionally for one client."""
-    client, limit = request.asked("client"), SESSIONS_MAX if request.asked("more") else SESSIONS_DEFAULT
+    client, limit = (
+        request.get_query_value("client"),
+        SESSIONS_MAX if request.get_query_value("more") else SESSIONS_DEFAULT,
+    )
     activity = await request.call(ListActivity(client=client, limit=limit))
     return rendering.page("activity.html", request=request, activity=activity, client=client, days=KEEP_DAYS)
 

@@ -27,7 +27,7 @@ class ReputationCurve:
 
 async def show_all(request: PageRequest) -> Response:
     """List the agents, each with a chart of its reputation."""
-    found = await request.call(ListAgents(cursor=request.asked("cursor")))
+    found = await request.call(ListAgents(cursor=request.get_query_value("cursor")))
     courses = {}
     for agent in found.agents:
         history = await request.call(ReadAgentHistory(name=agent.name))

@@ -71,7 +71,7 @@ async def act(request: PageRequest) -> Response:
 
 
 def _read_filters(request: PageRequest) -> dict[str, str]:
-    return {name: value for name in _FILTERS if (value := request.asked(name))}
+    return {name: value for name in _FILTERS if (value := request.get_query_value(name))}
 
 
 def _build_query(request: PageRequest) -> ListFacts:
@@ -93,7 +93,7 @@ def _build_query(request: PageRequest) -> ListFacts:
         pinned="pinned" in filters,
         every="every" in filters,
         limit=FACTS_PER_PAGE,
-        cursor=request.asked("cursor"),
+        cursor=request.get_query_value("cursor"),
     )
 
 
@@ -129,7 +129,7 @@ async def _act_on_selection(request: PageRequest) -> Response:
 
 def _read_list_position(request: PageRequest) -> dict[str, str]:
     """Return the query parameters that lead back to this page of the list."""
-    return {**_read_filters(request), "cursor": request.asked("cursor") or ""}
+    return {**_read_filters(request), "cursor": request.get_query_value("cursor") or ""}
 
 
 def _read_selection(request: PageRequest) -> dict[str, str]:

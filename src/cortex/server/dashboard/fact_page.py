@@ -133,7 +133,7 @@ def _make_download(proved: Struct, name: str) -> Response:
 
 def _build_timeline(fact: FactView, now: str) -> Timeline:
     spans = [(span.since, span.until) for span in fact.slot] or [(fact.valid_from, fact.valid_until)]
-    moments = [*(at for span in spans for at in span), *(held.recorded_at for held in fact.revisions)]
+    moments = [*(at for span in spans for at in span), *(version.recorded_at for version in fact.revisions)]
     # A date such as the year 9999 means "forever". Its bar runs to the edge, but must not stretch the scale.
     known = [at for at in moments if at is not None and times.is_stored(at)]
     near = [at for at in known if abs(int(at[:4]) - int(now[:4])) <= _YEARS_SHOWN]
@@ -159,13 +159,13 @@ def _build_timeline(fact: FactView, now: str) -> Timeline:
     ]
     believed = [
         Bar(
-            start=scale.place(held.recorded_at),
-            end=scale.place(held.retired_at or now),
-            text=f"revision {held.revision}: {held.content}",
-            about=f"revision {held.revision}, current {_describe_period(held.recorded_at, held.retired_at)}",
-            current=held.retired_at is None,
+            start=scale.place(version.recorded_at),
+            end=scale.place(version.retired_at or now),
+            text=f"revision {version.revision}: {version.content}",
+            about=f"revision {version.revision}, current {_describe_period(version.recorded_at, version.retired_at)}",
+            current=version.retired_at is None,
         )
-        for held in fact.revisions
+        for version in fact.revisions
     ]
     return Timeline(scale, true, believed, scale.place(now))
 

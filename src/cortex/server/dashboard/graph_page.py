@@ -17,9 +17,9 @@ _LISTED = 60
 async def show(request: PageRequest) -> Response:
     """Show an entity's neighbourhood, by default that of the project's most mentioned entity."""
     projects = (await request.lately(ListProjects())).projects
-    project = request.asked("project") or _find_largest_project(projects)
+    project = request.get_query_value("project") or _find_largest_project(projects)
     entities = (await request.call(ListEntities(project=project, limit=_LISTED))).entities if project else []
-    wanted = request.asked("entity") or _choose_default_entity(entities)
+    wanted = request.get_query_value("entity") or _choose_default_entity(entities)
     depth = int(request.chosen("depth", "2", *(str(hops) for hops in range(1, limits.GRAPH_DEPTH_MAX + 1))))
     found: Neighbourhood | None = None
     missing: NotFound | None = None

@@ -39,7 +39,7 @@ async def _render_page(
 
 
 def _read_create_form(request: PageRequest) -> CreateKey:
-    form = {name: given.strip() for name, given in request.form.items()}
+    form = {name: value.strip() for name, value in request.form.items()}
     rate = form.get("per_minute") or None
     if rate is not None and not (rate.isascii() and rate.isdigit() and len(rate) < 10):
         raise Invalid(

@@ -32,7 +32,7 @@ async def show(request: PageRequest) -> Response:
     version = await _read_version(request)
     listed = await request.kept.answer(request.context.caller, ListProjects(), request.call, version)
     projects = [project for project in listed.projects if project.facts]
-    project = request.asked("project") or _choose_project(projects, request.context.caller.project)
+    project = request.get_query_value("project") or _choose_project(projects, request.context.caller.project)
     health = await request.call(ReadHealth())
     return rendering.page(
         "overview.html",

@@ -155,13 +155,13 @@ def create_environment() -> Environment:
         "age": format_age,
         "ms": format_milliseconds,
         "short": ids.short,
-        "told": format_message,
+        "message": format_message,
         "counted": counted,
         "unseen": list_unseen,
         "diff_lines": classify_diff_lines,
         "tree_name": shorten_tree_name,
     }
-    env.filters["json"] = lambda given: msgspec.json.encode(given).decode()
+    env.filters["json"] = lambda value: msgspec.json.encode(value).decode()
     env.tests["error"] = lambda value: isinstance(value, CortexError)
     env.globals |= {"link": link, "asset": build_asset_link, "with_ids": split_ids}
     return env

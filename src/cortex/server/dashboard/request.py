@@ -61,7 +61,7 @@ class PageRequest:
         """Whether the caller is the database's owner in `cortex ui`, rather than an API key."""
         return self.context.caller.grant.key is None
 
-    def asked(self, name: str) -> str | None:
+    def get_query_value(self, name: str) -> str | None:
         """Return a stripped query parameter, or None if it is missing or empty."""
         return self.query.get(name, "").strip() or None
 

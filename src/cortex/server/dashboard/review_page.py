@@ -83,13 +83,13 @@ async def act(request: PageRequest) -> Response:
         return JSONResponse(_build_json_reply(outcome, notice))
     if notice.failures and "content" in request.form:
         return await show(request, Invalid(notice.failures[0].message))  # keeps the text that was typed
-    place = {name: request.asked(name) for name in ("project", "before", "kind", "offset")}
+    place = {name: request.get_query_value(name) for name in ("project", "before", "kind", "offset")}
     return forms.redirect_with_notice(request, notice, "review", **place)
 
 
 async def _read_page(request: PageRequest) -> QueuePage:
     """Read the page at `kind` and `offset`. If that kind has no more items, go on to the next one."""
-    kind, offset = request.asked("kind"), request.asked("offset") or "0"
+    kind, offset = request.get_query_value("kind"), request.get_query_value("offset") or "0"
     if kind not in {None, *KINDS} or not (offset.isascii() and offset.isdigit() and len(offset) <= _OFFSET_DIGITS_MAX):
         raise Invalid("the URL does not identify a page of the review queue", "open Review from the menu")
     if kind is None:
@@ -103,7 +103,7 @@ async def _read_page(request: PageRequest) -> QueuePage:
 
 
 async def _read_items(request: PageRequest, kinds: tuple[ReviewKind, ...], offset: int) -> QueuePage:
-    project = request.asked("project")
+    project = request.get_query_value("project")
     queue = await request.call(
         ListReview(
             project=project,
@@ -111,7 +111,7 @@ async def _read_items(request: PageRequest, kinds: tuple[ReviewKind, ...], offse
             kinds=list(kinds),
             limit=REVIEW_PAGE_ITEMS,
             offset=offset,
-            before=request.asked("before"),
+            before=request.get_query_value("before"),
         )
     )
     return QueuePage(queue, list(takewhile(lambda item: item.kind == queue.items[0].kind, queue.items)), offset)

@@ -77,7 +77,7 @@ class DashboardRoutes:
 
     def __init__(self, app: App, login: Login, load: LoadSampler) -> None:
         self._app = app
-        self._kept = SlowQueryCache()
+        self._slow_queries = SlowQueryCache()
         self._notices = NoticeStore()
         self._login = login
         ledger = ledger_page.LedgerPage()
@@ -167,14 +167,14 @@ class DashboardRoutes:
                 path=request.path_params,
                 query=dict(request.query_params),
                 form=form,
-                kept=self._kept,
+                kept=self._slow_queries,
                 notices=self._notices,
             )
             page_request = replace(page_request, menu=await menu.list_pages(page_request, request.url.path))
             request.state.page_request = page_request
             answer = await page(page_request)
             if request.method == "POST":
-                self._kept = SlowQueryCache()  # the next page must show the change
+                self._slow_queries = SlowQueryCache()  # the next page must show the change
             return answer
 
         return answer

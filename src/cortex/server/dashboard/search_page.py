@@ -63,15 +63,15 @@ class Slider:
 async def show(request: PageRequest) -> Response:
     """Show search results, or the most recently changed facts if there is no query, at the selected times."""
     found, fault = Listing([], []), None
-    at = {name: request.asked(name) for name in ("as_of", "known_at")}
+    at = {name: request.get_query_value(name) for name in ("as_of", "known_at")}
     try:
-        at = {name: None if given is None else parse_time(given) for name, given in at.items()}
+        at = {name: None if value is None else parse_time(value) for name, value in at.items()}
         found = await _find_facts(request, _build_filters(request, at))
     except CortexError as error:
         fault = error  # shown next to the form
         at = dict.fromkeys(at)
-    every = request.asked("project") is None
-    days = await request.lately(CountDays(project=request.asked("project"), all_projects=every))
+    every = request.get_query_value("project") is None
+    days = await request.lately(CountDays(project=request.get_query_value("project"), all_projects=every))
     return rendering.page(
         "search.html",
         400 if fault else 200,
@@ -93,20 +93,20 @@ def parse_time(text: str) -> str:
 
 
 def _build_filters(request: PageRequest, at: dict[str, str | None]) -> dict[str, Any]:
-    project = request.asked("project")
+    project = request.get_query_value("project")
     return {
         "project": project,
         "all_projects": project is None,
-        "types": split_words(request.asked("type")),
-        "tags": split_words(request.asked("tag")),
-        **{name: None if given is None else Instant(given) for name, given in at.items()},
+        "types": split_words(request.get_query_value("type")),
+        "tags": split_words(request.get_query_value("tag")),
+        **{name: None if value is None else Instant(value) for name, value in at.items()},
     }
 
 
 async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
-    query = request.asked("q")
+    query = request.get_query_value("q")
     if query is None:
-        page = await request.call(ListFacts(limit=_SHOWN, cursor=request.asked("cursor"), **filters))
+        page = await request.call(ListFacts(limit=_SHOWN, cursor=request.get_query_value("cursor"), **filters))
         return Listing([Excerpt(fact, [(False, fact.content)]) for fact in page.facts], [], page.next)
     mode: Any = request.chosen("mode", "hybrid", "text", "semantic", "deep")
     result = await request.call(SearchFacts(query=query, mode=mode, top_k=_SHOWN, **filters))

@@ -187,6 +187,7 @@ def _build_options_response(methods: Mapping[str, HttpRoute]) -> EncodedResponse
 
 
 def _make_no_route_error(method: str, path: str, methods: Mapping[str, HttpRoute]) -> CortexError:
+    # The client recognises a missing route by this prefix.
     message = f"there is no {method[:20]} {path[:200]}"
     if path == SYNC_PATH:
         return HttpError(message, "the allowed method is POST", status=405, allow="POST")

@@ -80,14 +80,14 @@ def _build_security_headers(style: str) -> dict[str, str]:
     }
 
 
-def _describe_route(route: HttpRoute, told: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
+def _describe_route(route: HttpRoute, spec: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
     """Build the template data for one route."""
     fields = [
         _describe_field(part["name"], part["in"], part["schema"], part["description"], needed=part["required"])
-        for part in told["parameters"]
+        for part in spec["parameters"]
         if "$ref" not in part
     ]
-    body = told.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
+    body = spec.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema", {})
     for name, part in body.get("properties", {}).items():
         fields.append(_describe_field(name, "body", part, _find_description(part), needed=name in body["required"]))
     answer = document["components"]["schemas"][openapi.schema_name(route.operation.response)]
@@ -95,7 +95,7 @@ def _describe_route(route: HttpRoute, told: dict[str, Any], document: dict[str, 
     return {
         "method": route.method,
         "path": route.path,
-        "told": told,
+        "spec": spec,
         "fields": fields,
         "gives": gives,
         "curl": _build_curl_command(route, {part["name"] for part in fields if part["needed"]}),

@@ -42,10 +42,10 @@ class FileResponse:
         if self._stream is not None:
             self._stream.close()
 
-    async def send(self, answer: Any, made: Mapping[str, Path], send: Send) -> None:
-        """Send the result and any output files. `made` maps fields to their output paths."""
+    async def send(self, answer: Any, outputs: Mapping[str, Path], send: Send) -> None:
+        """Send the result and any output files. `outputs` maps fields to their output paths."""
         await asyncio.to_thread(self.close)
-        files = [found for name, path in made.items() for found in _list_output_files(name, path)]
+        files = [file for name, path in outputs.items() for file in _list_output_files(name, path)]
         if self._stream is not None:
             files.append((STREAM, self._stream_path))
         if not files:
@@ -61,7 +61,7 @@ class FileResponse:
 def _list_output_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
     """Yield a field's output file, or each file in its output folder."""
     if path.is_dir():
-        yield from ((f"{name}/{found.name}", found) for found in sorted(path.iterdir()))
+        yield from ((f"{name}/{file.name}", file) for file in sorted(path.iterdir()))
     elif path.is_file():
         yield name, path
 

@@ -40,7 +40,7 @@ class FileRequestHandler:
         self,
         context: Context,
         route: HttpRoute,
-        given: dict[str, str],
+        path_fields: dict[str, str],
         headers: Mapping[str, str],
         scope: Scope,
         receive: Receive,
@@ -51,7 +51,7 @@ class FileRequestHandler:
         async with self._create_folder(context.caller) as folder:
             uploads = Uploads(route.operation, folder)
             body = await uploads.take(headers, receive)
-            request = uploads.placed(route.read(given, scope["query_string"], body))
+            request = uploads.placed(route.read(path_fields, scope["query_string"], body))
             returned = FileResponse(folder / "stream", headers.get("accept", "*/*"))
             emit = returned.emit if returned.streams else None
             try:

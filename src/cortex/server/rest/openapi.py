@@ -17,9 +17,9 @@ from cortex.server.rest.routes import BY_QUERY, HttpRoute
 Schema = dict[str, Any]
 
 _ABOUT = """\
-Memory that AI agents share and anyone can check. Send `Authorization: Bearer ctx_…` with a key that
-`cortex key create` makes. Errors are problem details (RFC 9457): `kind` is stable, `detail` says what was found and
-`hint` what to do."""
+Memory that AI agents share and anyone can check. Send `Authorization: Bearer ctx_…` with an API key from
+`cortex key create`. Errors are problem details (RFC 9457): `kind` is a stable identifier, `detail` describes the
+error, and `hint` says what to do."""
 
 # The tags of the routes, in display order, by first path segment. Unlisted routes get the tag `node`.
 SUBJECTS = {
@@ -102,8 +102,8 @@ def document(routes: Iterable[HttpRoute]) -> Schema:
         "paths": paths,
         "components": {
             "securitySchemes": {"key": {"type": "http", "scheme": "bearer", "description": "An API key: `ctx_…`."}},
-            "parameters": {name: _describe_header(*told) for name, told in _HEADERS.items()},
-            "responses": {str(status): _describe_error(status, told) for status, told in _REFUSALS.items()},
+            "parameters": {name: _describe_header(*text) for name, text in _HEADERS.items()},
+            "responses": {str(status): _describe_error(status, text) for status, text in _REFUSALS.items()},
             "schemas": {name: _clean_schema(schemas[name]) for name in sorted(used)} | {"Problem": _PROBLEM},
         },
     }
@@ -217,10 +217,10 @@ def _describe_responses(route: HttpRoute) -> Schema:
         }
     if route.form.pages:
         headers["Link"] = {"description": "The next page, as `rel=next`.", "schema": {"type": "string"}}
-    successes: Schema = {"200": {"description": "Done", "headers": headers, "content": content}}
+    successes: Schema = {"200": {"description": "Success", "headers": headers, "content": content}}
     if route.form.member is not None:
         place = {"Location": {"description": "The URL of the created resource.", "schema": {"type": "string"}}}
-        successes["201"] = {"description": "Made", "headers": headers | place, "content": content}
+        successes["201"] = {"description": "Created", "headers": headers | place, "content": content}
     if route.method == "GET":
         successes["304"] = {"description": "Nothing changed since the ETag in If-None-Match"}
     absent = {412} if not route.conditional else set()

@@ -33,7 +33,7 @@ document.addEventListener("click", (event) => {
   field.setSelectionRange(field.value.length, field.value.length);
 });
 
-// Ctrl+Enter sends a text, and Escape closes its form.
+// Ctrl+Enter submits a text, and Escape closes its form.
 document.addEventListener("keydown", (event) => {
   const { key, target } = event;
   if (event.isComposing || event.defaultPrevented) return;
@@ -43,11 +43,11 @@ document.addEventListener("keydown", (event) => {
     fold.querySelector("summary").focus();
   } else if (key === "Enter" && (event.ctrlKey || event.metaKey) && target.matches(".fields :is(textarea, input)")) {
     event.preventDefault();
-    target.form?.querySelector("button.main")?.click(); // Resolve has none: a key must not pick a side
+    target.form?.querySelector("button.main")?.click(); // the Resolve form has no main button, as a keystroke must not choose true or false
   }
 });
 
-// After a double click the second request would be refused as outdated, and only that answer would be shown.
+// Block double submission. The second request would be refused as outdated, and only that error would be shown.
 const RESEND_MS = 3000;
 let sent = { form: null, at: 0 };
 addEventListener("submit", (event) => {

@@ -1,14 +1,14 @@
-// What pages gain where scripts run: parts that keep themselves up to date, a search that answers while it is typed,
-// sliders for times, and the picture of the graph. Every page can be read without.
+// Progressive enhancements: live-updating sections, search as you type, time sliders and the graph picture.
+// Every page is readable without this script.
 
-// Says that nobody did anything: the session ends as if the page had not asked.
+// Marks a request as an automatic refresh, so that it does not keep the session alive.
 const UNASKED = { headers: { "cortex-refresh": "1" } };
 const STOP_CHECK_MS = 30_000;
-// Only the pages of `cortex ui` have it.
+// Only the pages of `cortex ui` have this element.
 const stoppedNotice = document.getElementById("stopped");
 
-/** Change `old` into `fresh` where they differ, so that nothing flickers and what has the focus keeps it. */
-function settle(old, fresh) {
+/** Patch `old` to match `fresh`, changing only what differs so that nothing flickers or loses focus. */
+function patchElement(old, fresh) {
   if (old.isEqualNode(fresh)) return;
   if (old.nodeName !== fresh.nodeName) {
     old.replaceWith(document.importNode(fresh, true));
@@ -19,7 +19,7 @@ function settle(old, fresh) {
     return;
   }
   for (const { name } of [...old.attributes]) {
-    // Whether details are open is the reader's affair.
+    // Leave <details> open or closed as the user set it.
     if (!fresh.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   }
   for (const { name, value } of fresh.attributes) {
@@ -28,12 +28,12 @@ function settle(old, fresh) {
   const known = new Map([...old.children].filter((node) => node.dataset?.key).map((node) => [node.dataset.key, node]));
   let place = old.firstChild;
   for (const node of fresh.childNodes) {
-    // What has a key stays itself wherever it goes: nobody's click lands on what has just taken its place.
+    // Keyed elements are moved rather than rewritten, so that a click cannot land on a different item.
     const same = node.dataset?.key ? known.get(node.dataset.key) : place?.dataset?.key ? null : place;
     if (same) {
       if (same === place) place = place.nextSibling;
       else old.insertBefore(same, place);
-      settle(same, node);
+      patchElement(same, node);
     } else {
       old.insertBefore(document.importNode(node, true), place);
     }
@@ -45,8 +45,8 @@ function settle(old, fresh) {
   }
 }
 
-/** Bring the parts of this page that `choose` finds up to what they are at `address`. Throws where they are not there. */
-async function renew(address, choose, options) {
+/** Update the elements that `choose` selects from the page at `address`. Throws if they are missing. */
+async function refreshParts(address, choose, options) {
   const answer = await fetch(address, { credentials: "same-origin", ...options });
   if (answer.redirected && new URL(answer.url).pathname === "/login") {
     location.reload(); // the session ended
@@ -55,13 +55,13 @@ async function renew(address, choose, options) {
   const page = new DOMParser().parseFromString(await answer.text(), "text/html");
   for (const part of document.querySelectorAll(choose)) {
     const fresh = page.getElementById(part.id);
-    if (!fresh) throw new Error(`${answer.status}: there is no ${part.id}`);
-    settle(part, fresh);
+    if (!fresh) throw new Error(`${answer.status}: the page has no element ${part.id}`);
+    patchElement(part, fresh);
   }
 }
 
-/** Ask for the page again and again, as often as its most impatient part wants, while somebody looks at it. */
-async function keepLive() {
+/** Poll the page while it is visible, at the shortest interval that any live section requests. */
+async function pollLiveParts() {
   let wait = 0;
   for (;;) {
     const parts = [...document.querySelectorAll("[data-live]")];
@@ -71,15 +71,15 @@ async function keepLive() {
     if (stoppedNotice && !stoppedNotice.hidden) return; // another program may have the port by now
     if (document.hidden) continue;
     try {
-      await renew(location.href, "[data-live]", UNASKED);
+      await refreshParts(location.href, "[data-live]", UNASKED);
       wait = 0;
     } catch {
-      wait = Math.min(30_000, 2 * wait); // the node is away, or has enough of us: ask less and less often
+      wait = Math.min(30_000, 2 * wait); // back off while the server is down or rate-limiting
     }
   }
 }
 
-/** Say how to get back in once `cortex ui` has stopped. The browser's own error page would not. */
+/** Explain how to restart once `cortex ui` has stopped, instead of showing the browser's error page. */
 function watchForStop() {
   const answers = () => fetch("/assets/mark.svg", { method: "HEAD", cache: "no-store" }).catch(() => false);
   const check = async () => {
@@ -99,18 +99,18 @@ function watchForStop() {
   }, true);
 }
 
-/** Answer a form while it is filled in. */
-function answerAtOnce(form) {
+/** Update a form's results as the user types. */
+function updateWhileTyping(form) {
   let asking = new AbortController();
   let waiting = 0;
   const ask = async () => {
     asking.abort();
     asking = new AbortController();
-    const given = [...new FormData(form)].filter(([, value]) => value !== "");
-    const address = `${form.action}?${new URLSearchParams(given)}`;
+    const fields = [...new FormData(form)].filter(([, value]) => value !== "");
+    const address = `${form.action}?${new URLSearchParams(fields)}`;
     history.replaceState(null, "", address);
     try {
-      await renew(address, "[data-part]", { signal: asking.signal });
+      await refreshParts(address, "[data-part]", { signal: asking.signal });
     } catch (error) {
       if (error.name !== "AbortError") form.submit();
     }
@@ -133,8 +133,8 @@ function answerAtOnce(form) {
   });
 }
 
-/** Change the colours at once, and have the node remember them. */
-function dress(form) {
+/** Switch the theme immediately, and have the server store it in a cookie. */
+function enableThemeSwitch(form) {
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     const theme = event.submitter.value;
@@ -144,9 +144,9 @@ function dress(form) {
   });
 }
 
-for (const form of document.querySelectorAll("form[data-instant]")) answerAtOnce(form);
-for (const form of document.querySelectorAll("form.theme")) dress(form);
-// On the document, so that it also covers forms that a live part gains later.
+for (const form of document.querySelectorAll("form[data-instant]")) updateWhileTyping(form);
+for (const form of document.querySelectorAll("form.theme")) enableThemeSwitch(form);
+// Listen on the document, to also cover forms that a live section adds later.
 document.addEventListener("submit", (event) => {
   const question = event.target.dataset.confirm;
   if (question && !confirm(question)) event.preventDefault();
@@ -157,4 +157,4 @@ for (const field of document.querySelectorAll("[data-submit]")) {
 if (stoppedNotice) watchForStop();
 const picture = document.querySelector("[data-graph]");
 if (picture) (await import(picture.dataset.graph)).draw(picture);
-keepLive();
+pollLiveParts();

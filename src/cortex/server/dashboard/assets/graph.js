@@ -1,22 +1,22 @@
-// The picture of a graph, drawn from the tables on the same page. Names come as text and leave as text.
+// Draws the entity graph from the tables on the same page. Names are only ever handled as text, never as HTML.
 
 const SVG = "http://www.w3.org/2000/svg";
 const ROUNDS = 320;
-// How many times smaller than the text beside it names may be at first.
+// In the initial view, labels are at most this many times smaller than the page's text.
 const MOST = 1.5;
 
-function make(name, attributes, ...children) {
-  const made = document.createElementNS(SVG, name);
-  for (const [key, value] of Object.entries(attributes)) made.setAttribute(key, value);
-  made.append(...children);
-  return made;
+function createSvgElement(name, attributes, ...children) {
+  const element = document.createElementNS(SVG, name);
+  for (const [key, value] of Object.entries(attributes)) element.setAttribute(key, value);
+  element.append(...children);
+  return element;
 }
 
-/** Nodes and ties of the tables. */
+/** Read the nodes and edges from the tables. */
 function readTables() {
   const nodes = [...document.querySelectorAll("[data-nodes] tr")].map((row, place, all) => {
     const hops = Number(row.dataset.hops);
-    // Begin on circles by distance, so that the same graph always gives the same picture.
+    // Start on circles by hop count instead of at random, so that the layout is deterministic.
     const angle = (place / all.length) * 2 * Math.PI * 1.618;
     return {
       name: row.dataset.name,
@@ -39,7 +39,7 @@ function readTables() {
   return { nodes, ties };
 }
 
-/** Let nodes push each other away and ties pull them together, until they rest in a wide picture or a tall one. */
+/** Run a force layout in which nodes repel and edges attract, shaped for a wide or a tall picture. */
 function arrange(nodes, ties, wide) {
   const spacing = 90;
   const [acrossPull, downPull] = wide ? [0.016, 0.075] : [0.06, 0.025];
@@ -72,18 +72,18 @@ function arrange(nodes, ties, wide) {
   }
 }
 
-/** What is seen of the plane; moved by dragging, by the arrow keys, the wheel and the buttons. */
-function look(svg, nodes) {
+/** Set up the viewport, with panning and zooming by drag, arrow keys, wheel and buttons. */
+function createViewport(svg, nodes) {
   const whole = () => {
     const xs = nodes.map((node) => node.x);
     const ys = nodes.map((node) => node.y);
     const [x, y] = [(Math.min(...xs) + Math.max(...xs)) / 2, (Math.min(...ys) + Math.max(...ys)) / 2];
-    // A small graph is not blown up: its names are as large as the text beside it.
+    // Do not enlarge a small graph, so that its labels stay the size of the page's text.
     const w = Math.max(svg.clientWidth, Math.max(...xs) - Math.min(...xs) + 140);
     const h = Math.max(svg.clientHeight, Math.max(...ys) - Math.min(...ys) + 110);
     return { x: x - w / 2, y: y - h / 2, w, h };
   };
-  // Begin round the centre where all of it would be too small to read.
+  // Start zoomed in on the centre if the whole graph would be too small to read.
   const first = () => {
     const all = whole();
     const part = Math.min(1, (MOST * svg.clientWidth) / all.w, (MOST * svg.clientHeight) / all.h);
@@ -111,7 +111,7 @@ function look(svg, nodes) {
     if (!held) return;
     const at = place(event);
     if (!svg.hasPointerCapture(event.pointerId)) {
-      // A click on a node is a click; only what moves is a drag.
+      // Start dragging only once the pointer moves, so that clicks on nodes still work.
       if (Math.hypot(at.x - held.x, at.y - held.y) < 4) return;
       svg.setPointerCapture(event.pointerId);
       svg.classList.add("held");
@@ -153,8 +153,8 @@ function look(svg, nodes) {
   };
 }
 
-/** Dim everything that a node has nothing to do with, while it is pointed at. */
-function point(svg, drawn, ties) {
+/** Dim everything that is unrelated to the node under the pointer. */
+function highlightOnHover(svg, drawn, ties) {
   const only = (name) => {
     const near = new Set([name, ...ties.flatMap(({ from, to }) => (from.name === name ? [to.name] : to.name === name ? [from.name] : []))]);
     for (const [known, shape] of drawn) shape.classList.toggle("faded", name !== null && !near.has(known));
@@ -169,14 +169,14 @@ function point(svg, drawn, ties) {
   }
 }
 
-function button(sign, told, act) {
-  const made = document.createElement("button");
-  made.type = "button";
-  made.textContent = sign;
-  made.setAttribute("aria-label", told);
-  made.title = told;
-  made.addEventListener("click", act);
-  return made;
+function createButton(sign, label, act) {
+  const element = document.createElement("button");
+  element.type = "button";
+  element.textContent = sign;
+  element.setAttribute("aria-label", label);
+  element.title = label;
+  element.addEventListener("click", act);
+  return element;
 }
 
 /** Draw the graph of the page into `picture`. */
@@ -185,20 +185,20 @@ export function draw(picture) {
   if (nodes.length < 2) return;
   picture.hidden = false;
   arrange(nodes, ties, picture.clientWidth > 600);
-  const svg = make("svg", { role: "group", tabindex: "0", "aria-label": "The graph: arrow keys move it, plus and minus zoom, Tab goes from one entity to the next" });
+  const svg = createSvgElement("svg", { role: "group", tabindex: "0", "aria-label": "The graph: arrow keys move it, plus and minus zoom, Tab goes from one entity to the next" });
   ties.forEach(({ from, to, says, weight }, place) => {
     const width = Math.min(5, 0.8 + weight * 0.6);
-    svg.append(make("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y, class: says ? "tie stated" : "tie", "stroke-width": width, "data-ends": place }));
-    if (says) svg.append(make("text", { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 + 3, class: "relation", "data-ends": place }, says));
+    svg.append(createSvgElement("line", { x1: from.x, y1: from.y, x2: to.x, y2: to.y, class: says ? "tie stated" : "tie", "stroke-width": width, "data-ends": place }));
+    if (says) svg.append(createSvgElement("text", { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 + 3, class: "relation", "data-ends": place }, says));
   });
   const drawn = new Map();
   for (const node of nodes) {
     const name = node.name.length > 28 ? `${node.name.slice(0, 27)}…` : node.name;
-    const shape = make(
+    const shape = createSvgElement(
       "a",
       { href: node.address, class: node.hops === 0 ? "node centre" : "node", "aria-label": node.name },
-      make("circle", { cx: node.x, cy: node.y, r: node.size }),
-      make("text", { x: node.x, y: node.y + node.size + 13 }, name),
+      createSvgElement("circle", { cx: node.x, cy: node.y, r: node.size }),
+      createSvgElement("text", { x: node.x, y: node.y + node.size + 13 }, name),
     );
     drawn.set(node.name, shape);
     svg.append(shape);
@@ -206,7 +206,7 @@ export function draw(picture) {
   const tools = document.createElement("div");
   tools.className = "zoom";
   picture.append(svg, tools);
-  const seen = look(svg, nodes);
-  point(svg, drawn, ties);
-  tools.append(button("+", "Nearer", () => seen.zoom(0.8)), button("−", "Further", () => seen.zoom(1.25)), button("⤢", "All of it", seen.all));
+  const seen = createViewport(svg, nodes);
+  highlightOnHover(svg, drawn, ties);
+  tools.append(createButton("+", "Zoom in", () => seen.zoom(0.8)), createButton("−", "Zoom out", () => seen.zoom(1.25)), createButton("⤢", "Show all", seen.all));
 }

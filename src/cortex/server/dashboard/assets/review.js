@@ -1,5 +1,5 @@
-// The keys of the review queue. Every key and click joins one list of commands that run in order, so a key that is
-// typed while a request is under way applies to the item that is current after it.
+// Keyboard handling for the review queue. Keystrokes and clicks are queued and run in order, so a key that is
+// typed during a request applies to the item that is current after that request.
 
 const COMMANDS_MAX = 2000;
 const ARROWS = { ArrowDown: 1, ArrowRight: 1, ArrowUp: -1, ArrowLeft: -1 };
@@ -8,9 +8,9 @@ const EDITOR_KEYS = new Set(["Enter", "Backspace", "Escape"]);
 const statusLine = document.getElementById("review-status");
 const undoButton = document.querySelector("[data-command=undo]");
 const commands = [];
-// One step for each command that decided something: its decisions, its items with their texts, and its page's address.
+// The undo stack. Each step has a command's decisions, its items with their texts, and its page's URL.
 const undoSteps = [];
-// The items that have been on the screen. A bulk action reaches no others.
+// The items that have been on the screen. Bulk actions apply only to these.
 const seen = new WeakSet();
 let queue = document.getElementById("queue");
 let current = null;
@@ -116,7 +116,7 @@ function showQueue(fresh, item = listItems(fresh)[0]) {
   select(item);
 }
 
-/** Load the items after this page. Those of its items that still wait move the offset. */
+/** Load the next page. The offset advances by the number of items left undecided on this one. */
 async function showNextPage() {
   if (listItems().length === 0) return;
   const address = new URL(queue.dataset.address, location.href);
@@ -124,7 +124,7 @@ async function showNextPage() {
   address.searchParams.set("offset", Number(address.searchParams.get("offset")) + waiting.length);
   const failures = listItems().filter((item) => ["failed", "outdated"].includes(item.dataset.state));
   const fresh = await fetchQueue(address);
-  // The status line only has the last reply, and a fast typist may not have seen these.
+  // Repeat failures here, since the status line shows only the last reply and a fast typist may miss them.
   for (const item of failures.reverse()) {
     const notice = makeParagraph(`: ${item.querySelector(".result").textContent}`);
     notice.prepend("Not decided on the previous page, fact ", item.querySelector(".evidence a").cloneNode(true));
@@ -182,7 +182,7 @@ async function decideItem(item, action) {
 async function decideAll(action) {
   const items = listInReach(action);
   if (items.length === 0) {
-    report(["None of the items that you have seen is undecided. Scroll to the others first."]);
+    report(["You have decided all the items that you have seen. Scroll to the others first."]);
     return;
   }
   await decide(items, action);
@@ -203,7 +203,7 @@ async function saveEdit(form) {
   if (!item.isConnected || isDecided(item)) return;
   const fold = form.closest(".fold");
   let isSaved = false;
-  select(item); // keys that follow are commands again
+  select(item); // later keystrokes are commands again
   try {
     const action = form.querySelector("button").value;
     isSaved = await decide([item], action, Object.fromEntries(new FormData(form)));
@@ -263,7 +263,7 @@ function toggleHelp() {
   document.querySelector("[data-command=help]").setAttribute("aria-expanded", !help.hidden);
 }
 
-/** Give the editor a key that was typed before it had opened. */
+/** Forward a keystroke that was typed before the editor opened. */
 async function typeInto(field, { key, saves }) {
   if (saves) {
     await saveEdit(field.form);
@@ -303,7 +303,7 @@ async function press(stroke) {
   }
 }
 
-/** After a failure the keys typed ahead would apply to other items than they were meant for. */
+/** Discard queued keystrokes after a failure, because they would now apply to the wrong items. */
 function dropCommands() {
   if (commands.splice(0).length === 0) return;
   statusLine.append(makeParagraph("The keys typed after that were ignored."));

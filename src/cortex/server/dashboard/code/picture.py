@@ -20,7 +20,7 @@ _LABEL_CHAR_WIDTH, _DETAIL_CHAR_WIDTH = 7.3, 6.4
 
 @dataclass(frozen=True)
 class PictureNode:
-    """A box to draw. `style` is the CSS class of the box and its arrow. `further` holds its nodes in the next column."""
+    """A box to draw. `style` is the CSS class of the box and its arrow. `further` holds its child nodes."""
 
     label: str
     detail: str

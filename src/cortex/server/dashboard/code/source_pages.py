@@ -21,12 +21,12 @@ async def show_search(visit: WorkspaceVisit) -> Response:
     """Show the search form and its results, or the error for an invalid query."""
     request, modes = visit.request, get_args(SearchMode)
     hits = fault = None
-    if query := request.asked("q"):
+    if query := request.get_query_value("q"):
         search = SearchCode(
             query=query,
             mode=cast("SearchMode", request.chosen("mode", *modes)),
-            language=request.asked("language"),
-            path=request.asked("path"),
+            language=request.get_query_value("language"),
+            path=request.get_query_value("path"),
             limit=_HITS_SHOWN,
         )
         try:
