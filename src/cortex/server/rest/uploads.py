@@ -116,7 +116,7 @@ class Uploads:
         received = self._received.get(field, [])
         if len(received) != len(names):
             raise Invalid(
-                f"{field} names {len(names)} files, but {len(received)} were uploaded; the server never reads them from "
+                f"{field} names {len(names)} files, but {len(received)} arrived; the server never reads them from "
                 "its own disk",
                 "send each file as a part of its own, in multipart/form-data",
             )
