@@ -82,7 +82,6 @@ def overwrite(target: Tx, source: Tx) -> None:
 
 
 def check_integrity(tx: Tx, path: str) -> None:
-    """Raise Corrupt with the first few problems if SQLite's integrity check fails."""
     problems = [row[0] for row in tx.execute("PRAGMA integrity_check(5)")]
     if problems != ["ok"]:
         raise Corrupt(f"{path} is damaged: {'; '.join(problems)}", "restore a backup with `cortex restore FROM`")

@@ -149,7 +149,6 @@ def value(tx: Tx, sql: str, bindings: Bindings = ()) -> object:
 
 
 def integer(tx: Tx, sql: str, bindings: Bindings = ()) -> int:
-    """Return the first column of the first row, which must be an integer."""
     result = value(tx, sql, bindings)
     assert isinstance(result, int), f"{sql} gave {result!r}"
     return result

@@ -24,13 +24,11 @@ class Migration:
 
     @cached_property
     def digest(self) -> str:
-        """The SHA-256 of the SQL text, as recorded in the database."""
         return hashlib.sha256(self.sql.encode()).hexdigest()
 
 
 @cache
 def load_migrations() -> tuple[Migration, ...]:
-    """Load this version's migrations, in order."""
     folder = Path(__file__).with_name("migrations")  # `importlib.resources` is slow to import
     names = sorted(entry.name for entry in folder.iterdir() if entry.name.endswith(".sql"))
     migrations = tuple(

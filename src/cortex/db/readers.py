@@ -77,7 +77,6 @@ class Readers:
 
     @property
     def waiting(self) -> int:
-        """The number of reads that have not started."""
         return self._waiting
 
     def _adjust_waiting(self, delta: int) -> None:

@@ -112,7 +112,6 @@ class Writer:
 
     @property
     def waiting(self) -> int:
-        """The number of queued operations."""
         return self._queue.qsize()
 
     def close(self) -> None:

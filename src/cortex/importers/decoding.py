@@ -124,7 +124,6 @@ def _guess_encoding(path: Path) -> FoundEncoding:
 
 
 def _sample_words(path: Path) -> list[bytes]:
-    """Return the first non-ASCII words of the file."""
     words: list[bytes] = []
     size = 0
     with path.open("rb") as file:

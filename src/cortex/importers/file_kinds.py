@@ -102,7 +102,6 @@ def companion_reason(name: str, sibling_names: Collection[str]) -> str | None:
 
 
 def require_workbook(path: Path) -> None:
-    """Raise Invalid for a ZIP file that is not an Excel workbook."""
     members = list_zip_members(path)
     if members is None:
         raise Invalid(f"{str(path)!r} is a damaged or truncated ZIP archive or workbook", "download or export it again")
@@ -112,7 +111,6 @@ def require_workbook(path: Path) -> None:
 
 
 def refuse_binary(path: Path, head: bytes) -> None:
-    """Raise Invalid for a file whose first bytes show that it is not text."""
     for magic, (what, hint) in _DOCUMENTS.items():
         if re.match(magic, head):
             raise Invalid(f"cannot import {str(path)!r}: it is {what}", hint)

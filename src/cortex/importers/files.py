@@ -82,7 +82,6 @@ def read_text(path: Path, bytes_max: int, codec: str | None = None) -> str:
 
 
 def read_text_head(path: Path, codec: str | None = None) -> str:
-    """Return enough leading text to detect the format."""
     with open_text(path, codec) as file:
         return file.read(IMPORT_SNIFF_BYTES)
 
@@ -105,7 +104,6 @@ def read_text_lines(path: Path, codec: str | None = None) -> Iterator[tuple[int,
 
 
 def read_lines(path: Path) -> Iterator[tuple[int, bytes | None]]:
-    """Yield the numbered lines of a UTF-8 file as bytes."""
     for number, line in read_text_lines(path, decoding.UTF8):
         yield number, None if line is None else line.encode(errors="surrogateescape")
 

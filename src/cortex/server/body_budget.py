@@ -48,7 +48,6 @@ class BodyBudget:
         return body
 
     def forget(self) -> None:
-        """Return this body's share to the budget."""
         BodyBudget._all_bytes -= self.size
         self.size = 0
 

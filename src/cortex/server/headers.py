@@ -27,7 +27,6 @@ def headers_of(raw: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:
 
 
 def is_local(scope: Mapping[str, Any], headers: Mapping[str, str]) -> bool:
-    """Check whether a request comes from this machine and has no proxy headers."""
     client = scope.get("client")
     return client is not None and _is_loopback(client[0]) and not _FORWARDED & headers.keys()
 

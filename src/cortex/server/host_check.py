@@ -86,7 +86,6 @@ class HostCheck:
         return True
 
     def _is_origin_allowed(self, origin: str, host: str) -> bool:
-        """Check whether the origin is this server itself or is listed in serve.origins."""
         scheme, _, place = origin.partition("://")
         port = {"http": ":80", "https": ":443"}.get(scheme, "")
         return origin in self._origins or place.removesuffix(port) == host.removesuffix(port)
@@ -112,7 +111,6 @@ async def _refuse(scope: Scope, receive: Receive, send: Send, error: Invalid | F
 
 
 async def _answer_preflight(headers: dict[bytes, bytes], send: Send) -> None:
-    """Answer the CORS preflight request of an allowed origin."""
     allowed = [
         (b"access-control-allow-origin", headers[b"origin"]),
         (b"access-control-allow-methods", b"GET, HEAD, POST, PATCH, DELETE"),

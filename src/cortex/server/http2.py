@@ -39,7 +39,6 @@ async def serve(
 
 
 def _create_server(site: ASGIApp, settings: Settings, listening: socket.socket) -> Any:
-    """Create a granian server on an existing socket."""
     try:
         embed = importlib.import_module("granian.server.embed")
         constants, net = importlib.import_module("granian.constants"), importlib.import_module("granian.net")

@@ -79,7 +79,6 @@ async def run_member(app: App, url: str) -> AsyncIterator[asyncio.Event]:
 async def serve_in_background(
     site: ASGIApp, listening: socket.socket, tls: ssl.SSLContext | None
 ) -> AsyncIterator[None]:
-    """Serve on a socket until the context exits, and then close it."""
     port = _MemberServer(site, tls)
     with listening:
         serving = asyncio.create_task(port.serve([listening]))

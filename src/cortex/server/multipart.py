@@ -58,7 +58,6 @@ class MultipartReader:
             raise Invalid(f"cannot parse the multipart body ({error})", "use a shorter boundary") from None
 
     def write(self, data: bytes) -> None:
-        """Parse the next bytes. Raises Invalid if they are malformed."""
         try:
             self._parser.write(data)
         except FormParserError as error:
@@ -67,7 +66,6 @@ class MultipartReader:
             ) from None
 
     def end(self) -> None:
-        """Raise Invalid if the body is truncated."""
         if not self._is_complete:
             raise Invalid("the multipart body is truncated", "send all of it")
 
@@ -118,5 +116,4 @@ class MultipartWriter:
 
     @property
     def tail(self) -> bytes:
-        """The closing boundary."""
         return f"\r\n--{self._boundary}--\r\n".encode()

@@ -46,7 +46,6 @@ def digest_behaviour(settings: Settings) -> str:
 
 
 def local_url(url: str) -> str:
-    """Replace a wildcard listen address in the URL with loopback."""
     return url.replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//[::1]:")
 
 

@@ -60,7 +60,6 @@ def encode_problem(error: CortexError, status: int | None = None) -> bytes:
 
 
 def advice_headers(error: CortexError) -> dict[str, str]:
-    """Return the headers that tell the client how to react to an error."""
     headers = {}
     if isinstance(error, Unauthenticated):
         headers["www-authenticate"] = 'Bearer realm="cortex"'

@@ -47,7 +47,6 @@ CURRENT: ContextVar[RequestInfo | None] = ContextVar("cortex_request", default=N
 
 
 def request_info(scope: MutableMapping[str, Any]) -> RequestInfo:
-    """Return the mutable RequestInfo of `scope`, creating it on first use."""
     info = scope.get("cortex")
     if info is None:
         info = scope["cortex"] = RequestInfo(_choose_request_id(scope), scope.get("method", "GET"))

@@ -43,7 +43,6 @@ class Socket(WebSocketsSansIOProtocol):
         self._arriving.forget()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Release the budget of any incomplete message."""
         self._arriving.forget()
         super().connection_lost(exc)
 

@@ -112,7 +112,6 @@ class _Session:
         return ChatTurn(where, message.role, text.strip(), time)
 
     def _apply_changes(self, where: str, line: Mapping[str, Any]) -> None:
-        """Apply a line that rewinds or changes earlier ones."""
         payload, patch = get_object(line, "payload"), get_object(line, "$patch")
         start = self._by_id.get(str(line.get("$rewindTo")))
         if payload.get("type") == "thread_rolled_back" and isinstance(count := payload.get("num_turns"), int):

@@ -76,7 +76,6 @@ def _read_message(where: str, message: dict[str, Any], source: str) -> Iterator[
 
 
 def _list_documents(value: dict[str, Any]) -> Iterator[tuple[object, object]]:
-    """Yield the title and text of each document in a project or memory."""
     yield from ((value.get("name"), value.get(key)) for key in ("description", "prompt_template"))
     for document in [*list_objects(value.get("docs")), *list_objects(value.get("memory_files"))]:
         yield turns.get_first(document, "filename", "path"), document.get("content")

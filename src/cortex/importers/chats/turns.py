@@ -98,5 +98,4 @@ def get_object(value: Mapping[str, Any], key: str) -> dict[str, Any]:
 
 
 def get_first(value: Mapping[str, Any], *keys: str) -> Any:
-    """Return the value of the first key that is present and not None."""
     return next((value[key] for key in keys if value.get(key) is not None), None)

@@ -46,7 +46,6 @@ Value = int | float | bytes | None
 
 
 def read(path: Path, name: str) -> Iterator[Item | Skip]:
-    """Yield one item per row, in table order."""
     connection = open_file(path)
     place_reached = "its schema"
     try:
@@ -78,7 +77,6 @@ def _find_duplicates(connection: apsw.Connection, columns: list[str]) -> dict[in
 
 
 def id_of(entry: Item | Skip) -> int | float | str | None:
-    """Return the ID of the row that an entry came from, or None if it is unknown."""
     meta = entry.meta if isinstance(entry, Item) else None
     original = (meta or {}).get("cortex4")
     return original.get("id") if isinstance(original, dict) else None
@@ -247,7 +245,6 @@ def _parse_validity(row: _Row) -> tuple[str | None, str | None]:
 
 
 def parse_confidence(written: str | None) -> Literal["stated", "inferred"]:
-    """Map an old confidence label to `stated` or `inferred`."""
     return "inferred" if (written or "").lower() in _INFERRED else "stated"
 
 

@@ -104,7 +104,6 @@ def check_votes(rows: Iterable[_Row], *, from_start: bool) -> Iterator[tuple[int
 
 
 def compute_root(hashes: Iterable[str]) -> str | None:
-    """Return the Merkle root of the hashes, or None if there are none."""
     tree = _Tree()
     for leaf in hashes:
         tree.add(leaf)

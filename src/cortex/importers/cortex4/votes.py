@@ -147,7 +147,6 @@ def read(path: Path) -> OldTrust:
 
 
 def reason_of(vote: OldVote) -> str:
-    """Build the reason for an imported vote from the original's time and reason."""
     when = f" of {vote.at.replace('.000000Z', 'Z')}" if vote.at else ""
     reason = f": {vote.reason}" if vote.reason else ""
     return _truncate_reason(f"imported vote{when}{reason}")
@@ -311,7 +310,6 @@ def _parse_finite_float(written: str | None) -> float | None:
 
 
 def _sanitize_reason(written: str | None) -> str | None:
-    """Reduce a reason to one line of printable characters."""
     words = " ".join((written or "").split())
     return (
         _truncate_reason("".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in words)) or None
@@ -323,7 +321,6 @@ def _truncate_reason(text: str) -> str:
 
 
 def _named(old_names: list[str]) -> list[str]:
-    """Return a valid, unique name for each agent."""
     names: dict[int, str] = {}
     taken: set[str] = set()
     for at, old in enumerate(old_names):

@@ -25,7 +25,6 @@ _HISTORY_ORDER = "ORDER BY max(rev) OVER (PARTITION BY fact_id), retired_at IS N
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """Yield one item per fact, with its earlier revisions."""
     del name, options
     with sqlite_tables.open_snapshot(path) as connection:
         schema = sqlite_tables.read_schema(connection)
@@ -58,7 +57,6 @@ def _read_revisions(connection: apsw.Connection) -> Iterator[Record | Skip]:
 
 
 def _read_marks(connection: apsw.Connection) -> tuple[set[object], dict[str, FactDecisions]]:
-    """Return the IDs of pinned facts, and the review decisions."""
     if not {"subject", "kind", "digest"} <= sqlite_tables.read_schema(connection).get("transactions", set()):
         return set(), {}
     pinned = connection.execute(mark_entries.select_marked_sql(mark_entries.PIN))

@@ -15,7 +15,6 @@ _WRAPPERS = ("results", "memories", "relations")
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """Yield one item per memory and per graph relation."""
     dates = DateReader(options)
     records = _read_history(path) if files.is_sqlite(path) else json_records.read(path, options.encoding, _WRAPPERS)
     for record in records:

@@ -17,7 +17,6 @@ _CATEGORIES = ("categories", "memory_categories")
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """Yield one item per memory, with its categories as tags."""
     names: dict[str, object] = {}
     links: dict[str, list[object]] = {}
     for record in _read_records(path, options):

@@ -26,7 +26,6 @@ def open_snapshot(path: Path) -> Iterator[apsw.Connection]:
 
 
 def read_schema(connection: apsw.Connection) -> dict[str, set[str]]:
-    """Return the columns of each ordinary table."""
     return {table: set(sqlite_file.columns_of(connection, table)) for table in sqlite_file.tables(connection)}
 
 
@@ -48,6 +47,5 @@ def read_table(connection: apsw.Connection, table: str, clauses: str = "") -> It
 def read_pairs(
     connection: apsw.Connection, table: str, first: str, second: str, clauses: str = ""
 ) -> Iterator[tuple[str, str]]:
-    """Yield two columns of a table as text."""
     rows = (row.value for row in read_table(connection, table, clauses) if isinstance(row, Record))
     return ((str(row.get(first)), str(row.get(second))) for row in rows)

@@ -54,7 +54,6 @@ def names_decision(heading: str) -> bool:
 
 
 def is_record_name(name: str) -> bool:
-    """Check whether a file's folder or name marks it as a decision record."""
     return _RECORD_NAME().search(name) is not None
 
 

@@ -171,7 +171,6 @@ def _take_details(lines: list[str]) -> tuple[dict[str, dict[str, Any]], list[Ent
 
 
 def _split_blocks(lines: Sequence[str]) -> Iterator[tuple[int, list[str]]]:
-    """Yield each heading, list item and paragraph with its starting line number."""
     block: list[str] = []
     first = 0
     for number, line in enumerate(map(str.rstrip, lines), start=1):

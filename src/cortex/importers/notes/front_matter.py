@@ -73,7 +73,6 @@ def take(lines: list[str]) -> FrontMatter:
 
 
 def value_text(value: Value) -> str:
-    """Format a value for the text of a fact."""
     if isinstance(value, list):
         return ", ".join(filter(None, map(value_text, value)))
     if isinstance(value, dict):

@@ -54,7 +54,6 @@ def find_property_links(properties: Iterable[Property]) -> Iterator[NoteLink]:
 
 
 def find_tags(lines: Iterable[str]) -> list[str]:
-    """Return the `#tags` outside code spans."""
     tags = (tag for line in lines if "#" in line for tag in _TAG.findall(_CODE_SPAN.sub("", line)))
     return [tag for tag in tags if not _NUMBER_OR_COLOUR.fullmatch(tag)]
 

@@ -63,7 +63,6 @@ def read_vault_note(path: Path, name: str, options: ReadOptions) -> Iterator[Ent
 
 
 def read_decisions(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """Read only the sections under a heading that mentions decisions."""
     others = []
     for entry in read(path, name, options):
         if isinstance(entry, Item) and entry.type != "decision":

@@ -61,7 +61,6 @@ class NoteProperties:
         self.scope = "" if scope in _ALL_FILES or self.text("alwaysapply") == "true" else f"for {scope}"
 
     def text(self, name: str) -> str:
-        """Return a property's value by its lowercase name, or "" if it is missing."""
         return value_text(self._by_name.get(name, ""))
 
     def text_lines(self) -> Iterator[str]:

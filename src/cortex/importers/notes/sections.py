@@ -75,7 +75,6 @@ def find_sections(lines: list[str]) -> tuple[list[NoteSection], set[int]]:
 
 
 def slug(heading: str) -> str:
-    """Return a heading's GitHub-style anchor, truncated to a maximum length."""
     plain = _NOT_SLUG.sub("", heading.strip().lower()).replace(" ", "-")
     return plain[:IMPORT_SLUG_CHARS_MAX] or "section"
 

@@ -53,7 +53,6 @@ def normalize_name(name: str) -> str:
 
 
 def find_field(name: str) -> str | None:
-    """Return the field that a column name maps to, or None."""
     return _RANKED.get(normalize_name(name[:200]), (None,))[0]
 
 

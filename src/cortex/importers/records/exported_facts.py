@@ -56,7 +56,6 @@ def guard_cell(text: str) -> str:
 
 
 def unguard_cell(cell: str) -> str:
-    """Undo `guard_cell`."""
     return _GUARDED.sub("", cell.removeprefix("'"))
 
 

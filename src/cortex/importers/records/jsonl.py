@@ -11,7 +11,6 @@ from cortex.importers.records.json_records import Record
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
-    """Yield one item per object or string."""
     del name
     return record_items.read_items(lambda: _read_records(path, options), options)
 

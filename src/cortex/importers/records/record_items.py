@@ -77,7 +77,6 @@ def _is_time_set(value: object) -> bool:
 
 
 def _convert(field: str, value: Any) -> Any:
-    """Convert a value to its field's type, or return None if it does not fit."""
     if field == "meta":
         return decoded if isinstance(decoded := decode_cell(value), dict) else None
     if field == "tags":

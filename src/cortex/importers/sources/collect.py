@@ -75,7 +75,6 @@ class SourceFiles(ExitStack):
                 self._add_failure(source, error)
 
     def former_names(self, source: SourceFile) -> list[str]:
-        """Return the other names that earlier imports may have used for a file."""
         if source.name not in self._on_disk:
             return []
         path = resolve_path(Path(source.path))

@@ -39,7 +39,6 @@ def is_markdown(name: str) -> bool:
 
 
 def may_hold_notes(name: str) -> bool:
-    """Check whether a folder import considers a file with this name."""
     return is_markdown(name) or Path(name).suffix.lower() in {".txt", *file_kinds.SUFFIXES}
 
 

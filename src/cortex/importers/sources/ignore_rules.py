@@ -65,12 +65,10 @@ def is_ignored(path: Path, rules: Sequence[IgnoreFile], *, is_folder: bool) -> b
 
 
 def is_vault(folder: Path) -> bool:
-    """Check whether a folder is the root of an Obsidian vault."""
     return os.access(folder / ".obsidian", os.F_OK)
 
 
 def find_templates(vault: Path) -> Iterator[Path]:
-    """Yield the files and folders that a vault's settings list as templates."""
     for name, key in _TEMPLATE_SETTINGS.items():
         path = vault / ".obsidian" / name
         # skip unreadable settings

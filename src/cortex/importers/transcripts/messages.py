@@ -31,7 +31,6 @@ class TranscriptMessage(NamedTuple):
 
 
 def find_message(line: Mapping[str, Any]) -> TranscriptMessage | None:
-    """Return the message in a transcript line, or None for other kinds of line."""
     message, payload, kind = line.get("message"), line.get("payload"), str(line.get("type", line.get("role")))
     if isinstance(payload, Mapping):
         return _find_codex_message(payload)
@@ -69,5 +68,4 @@ def _find_codex_message(payload: Mapping[str, Any]) -> TranscriptMessage | None:
 
 
 def list_objects(value: object) -> list[Mapping[str, Any]]:
-    """Return the objects in a list, or an empty list for any other value."""
     return [part for part in value if isinstance(part, Mapping)] if isinstance(value, list) else []

@@ -32,7 +32,6 @@ _LINE_MARK = compile_lazily(r"^\s*(?:#{1,6}|[-*+•]|\d+[.)]) +")
 
 
 def runs_tests(command: str) -> bool:
-    """Check whether a shell command starts a common test runner."""
     return _TEST_COMMAND().search(command) is not None
 
 

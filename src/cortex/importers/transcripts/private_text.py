@@ -68,7 +68,6 @@ class PrivateWords:
         return not self._words.isdisjoint(list_words(text)) or any(word in low for word in self._long)
 
     def leave_out(self, text: str) -> str:
-        """Return the text without the sentences that contain a private word."""
         if not self._words:
             return text
         return " ".join(sentence for sentence in _SENTENCE().split(text) if sentence and not self.are_in(sentence))

@@ -182,7 +182,6 @@ class StatedRules:
         self._saved_words = list_words(" ".join(notes)).union(*self._words)
 
     def remove_from(self, prompt: str) -> str:
-        """Return the prompt without its rules and rule candidates."""
         if self._rules or self._candidates:
             prompt = " ".join(prompt.replace("**", "").split())
         for rule in self._rules:
@@ -286,7 +285,6 @@ def _blank_quotation(match: re.Match[str]) -> str:
 
 
 def _remove_blocks(prompt: str) -> str:
-    """Replace each fenced block and XML-like element with GAP."""
     parts, start = [], 0
     unclosed: set[str] = set()  # avoids searching twice for a missing closing tag
     for match in _BLOCK_START().finditer(prompt):

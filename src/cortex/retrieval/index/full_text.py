@@ -90,7 +90,6 @@ class Query(Struct, frozen=True):
     spellings: tuple[str, ...] = ()
 
     def expression(self, index: Index) -> str:
-        """Return the complete MATCH expression for the columns of `index`."""
         return f"{self.project}{{{' '.join(index.searched)}}} : ({self.words})"
 
 
@@ -130,7 +129,6 @@ def match_phrases(phrases: list[str], project_ids: tuple[int, ...] | None, index
 
 
 def _choose_terms(words: str) -> tuple[tuple[str, ...], dict[str, None], languages.Language | None]:
-    """Return the words to look up, all words, and the detected language."""
     if words.isascii() and len(words) <= _TERM_CHARS_MAX:
         typed = _ASCII_WORD.findall(words)
         all_words = dict.fromkeys(map(str.lower, typed))
@@ -149,7 +147,6 @@ def _build_project_filter(project_ids: tuple[int, ...] | None) -> str:
 
 
 def _quote_part(part: str) -> str:
-    """Return the FTS5 phrase for a character or pair from an unspaced script."""
     if len(part) == 1:
         return f'"{part}" *'  # matches the start of a pair, or the last character of a run
     if len(part) == 2:
@@ -189,7 +186,6 @@ def unspaced_grams(text: str) -> str | None:
 
 
 def add(tx: Tx, row_id: int, index: Index = FACTS) -> None:
-    """Index a row that was just inserted."""
     # Read the row and insert it as values, because INSERT … SELECT makes FTS5 flush its buffer every time.
     tx.execute(index.adding, _read_row(tx, row_id, index))
 
@@ -240,7 +236,6 @@ def _has_stale_separator(tx: Tx, index: Index) -> bool:
 
 
 def rebuild(tx: Tx) -> None:
-    """Rebuild both indexes from the facts and their windows."""
     for index in (FACTS, WINDOWS):
         tx.execute(f"INSERT INTO {index.table} ({index.table}) VALUES ('rebuild')")
 

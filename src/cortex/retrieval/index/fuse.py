@@ -120,7 +120,6 @@ def weigh_turn_lists(share: float, judged: list[ListName], by_words: float) -> d
 
 
 def positions_in(lists: Mapping[ListName, Ranked], ids: Iterable[int]) -> dict[int, list[ListPosition]]:
-    """Return each result's position in the lists that contain it."""
     positions: dict[int, list[ListPosition]] = {id_: [] for id_ in ids}
     for name, ranked in lists.items():
         for rank, (id_, score) in enumerate(ranked, 1):

@@ -219,7 +219,6 @@ class GraphBuild:
 
     @property
     def ours(self) -> bool:
-        """Whether this build still owns the claim file."""
         try:
             if self._identity is not None:
                 return _read_identity(self._path) == self._identity

@@ -86,13 +86,11 @@ class SignBits:
         return passes
 
     def positions_of(self, ids: Ints, passes: NDArray[np.bool_]) -> Ints:
-        """Return the positions of the vectors with these IDs that pass the mask."""
         places = self._locate_ids(ids)
         places = places[places < len(passes)]
         return places[passes[places]]
 
     def newer(self, last_id: int, passes: NDArray[np.bool_]) -> Ints:
-        """Return the positions of the vectors after `last_id` that pass the mask."""
         start = self._find_position_after(last_id)
         return start + np.flatnonzero(passes[start:])
 
@@ -100,7 +98,6 @@ class SignBits:
         return self._count - self._find_position_after(last_id)
 
     def live_signs(self) -> tuple[Ints, NDArray[np.uint64]]:
-        """Return copies of the IDs and sign bits of all vectors that were not removed."""
         places = np.flatnonzero(self._projects[: self._count] >= 0)
         return self._ids[places], np.ascontiguousarray(self._columns[:, places].T)
 
@@ -115,7 +112,6 @@ class SignBits:
         return other
 
     def of_revisions(self, revisions: Ints) -> Ints:
-        """Return the positions of the vectors that belong to these revisions."""
         return np.flatnonzero(np.isin(self._revisions[: self._count], revisions))
 
     def closest(self, bits: NDArray[np.uint64], limit: int, among: Ints | None) -> Ints:

@@ -53,7 +53,6 @@ def patterns() -> tuple[re.Pattern[str], re.Pattern[str]]:
 
 
 def holds_any(text: str) -> bool:
-    """Check whether the text has characters from an unspaced script."""
     return not text.isascii() and not _is_plain_word(text) and _RUN().search(text) is not None
 
 
@@ -63,22 +62,18 @@ def _is_plain_word(text: str) -> bool:
 
 
 def find_runs(text: str) -> list[str]:
-    """Return the runs of unspaced-script characters."""
     return _RUN().findall(text) if holds_any(text) else []
 
 
 def drop_thai_grammar(text: str) -> str:
-    """Replace each Thai grammatical word with a space."""
     return text if text.isascii() else _THAI_GRAMMAR().sub(" ", text)
 
 
 def others(words: Iterable[str]) -> list[str]:
-    """Return the parts of the words that are not in an unspaced script."""
     return [part for word in words for part in (_RUN().split(word) if holds_any(word) else [word]) if part]
 
 
 def pairs(run: str) -> list[str]:
-    """Return the overlapping character pairs of a run."""
     return [run[i : i + 2] for i in range(len(run) - 1)]
 
 

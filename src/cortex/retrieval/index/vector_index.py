@@ -98,7 +98,6 @@ class VectorIndex:
     def among(
         self, tx: Tx, query: Query, kind: int, depth: int, narrow: VectorFilter, revisions: Sequence[int]
     ) -> list[VectorHit]:
-        """Search like `find_nearest`, but only within a few revisions."""
         self.catch_up(tx)
         if len(query) != self._dimension:
             return []
@@ -157,7 +156,6 @@ class VectorIndex:
             return GraphInput(kind, self._number, epoch, forgotten, ids, live_signs) if len(ids) else None
 
     def close(self) -> None:
-        """Close the graph files."""
         with self._lock:
             if self._sidecars is not None:
                 self._sidecars.close()

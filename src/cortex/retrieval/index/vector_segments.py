@@ -63,7 +63,6 @@ def record_type(dimension: int) -> np.dtype[Any]:
 
 
 def pack_signs(signs: NDArray[np.bool_]) -> NDArray[np.uint64]:
-    """Pack each row of signs into 64-bit words."""
     filled = -signs.shape[1] % 64
     if filled:
         signs = np.pad(signs, ((0, 0), (0, filled)))

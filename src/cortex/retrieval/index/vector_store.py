@@ -27,7 +27,6 @@ _WORD_BYTES = 8
 
 
 def sign_words(dimension: int) -> int:
-    """Return the number of 64-bit words needed for `dimension` sign bits."""
     return -(-dimension // 64)
 
 
@@ -36,7 +35,6 @@ def compute_record_size(dimension: int) -> int:
 
 
 def digest(packed: bytes) -> bytes:
-    """Return the checksum that detects a truncated or modified segment."""
     return hashlib.blake2b(packed, digest_size=16).digest()
 
 
@@ -163,7 +161,6 @@ def damaged_segments(tx: Tx) -> list[int]:
 
 
 def damaged_rows(tx: Tx) -> list[int]:
-    """Return the IDs of the damaged vector rows."""
     rows: Any = tx.execute(
         "SELECT v.id FROM vector AS v LEFT JOIN embedder AS e ON e.id = v.embedder_id"
         f" WHERE NOT ({SOUND.replace('?', 'e.dimension')}) OR e.id IS NULL"

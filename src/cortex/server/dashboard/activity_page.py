@@ -20,6 +20,5 @@ async def show_all(request: PageRequest) -> Response:
 
 
 async def show(request: PageRequest) -> Response:
-    """Show the events of one agent session."""
     (session,) = (await request.call(ListActivity(session=request.path["id"]))).sessions
     return rendering.page("activity_session.html", request=request, session=session, labels=labels)

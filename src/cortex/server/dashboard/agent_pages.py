@@ -26,7 +26,6 @@ class ReputationCurve:
 
 
 async def show_all(request: PageRequest) -> Response:
-    """List the agents, each with a chart of its reputation."""
     found = await request.call(ListAgents(cursor=request.get_query_value("cursor")))
     courses = {}
     for agent in found.agents:
@@ -45,7 +44,6 @@ async def show(request: PageRequest) -> Response:
 
 
 def course(points: list[Milestone]) -> ReputationCurve | None:
-    """Build the reputation chart, or return None if there are no points."""
     if not points:
         return None
     scale = TimeScale.over([point.at for point in points])

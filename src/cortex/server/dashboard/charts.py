@@ -44,7 +44,6 @@ class TimeScale:
         return round(100 * min(1.0, max(0.0, part)), 3)
 
     def ticks(self) -> list[Tick]:
-        """Return a few ticks at round times."""
         seconds = (self.end - self.start).total_seconds()
         step = next((step for step in _STEPS if seconds / step <= _TICKS_MAX), None)
         marks = self._list_fixed_ticks(step) if step else self._list_month_ticks(seconds)

@@ -22,7 +22,6 @@ async def show_cluster(request: PageRequest) -> Response:
 
 
 async def show_conflicts(request: PageRequest, fault: CortexError | None = None) -> Response:
-    """List the open conflicts, each with both texts."""
     listed = await request.call(ListConflicts(limit=CONFLICTS_PER_PAGE, cursor=request.get_query_value("cursor")))
     return rendering.page(
         "conflicts.html",

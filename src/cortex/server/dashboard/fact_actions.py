@@ -38,12 +38,10 @@ class FactAction:
 
 
 def list_allowed(request: PageRequest) -> set[str]:
-    """Return the names of the actions that the caller is permitted to take."""
     return {name for name, action in ACTIONS.items() if request.may(action.operation)}
 
 
 def find_action(request: PageRequest) -> FactAction:
-    """Return the action that the form names. Raises Invalid or Forbidden."""
     action = ACTIONS.get(request.form.get("action", ""))
     if action is None:
         raise Invalid("unknown action in the form", "use the buttons on the page")

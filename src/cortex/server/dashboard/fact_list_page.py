@@ -38,7 +38,6 @@ _BULK_REMOVALS = {"retract": retract_many.retract_many, "forget": forget_many.fo
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
-    """Show a page of the facts that match the filters."""
     listed = FactPage(facts=[], next=None)
     try:
         listed = await request.call(_build_query(request))
@@ -60,7 +59,6 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
 
 
 async def act(request: PageRequest) -> Response:
-    """Add a fact, or apply an action to the selected facts."""
     try:
         if request.form.get("action") != "add":
             return await _act_on_selection(request)

@@ -74,7 +74,6 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
 
 
 async def act(request: PageRequest) -> Response:
-    """Apply a form's action to the fact. Forgetting asks for confirmation first."""
     action = fact_actions.find_action(request)
     try:
         fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
@@ -120,7 +119,6 @@ async def proof(request: PageRequest) -> Response:
 
 
 async def vote_proof(request: PageRequest) -> Response:
-    """Return the proof that a vote was counted, as a file."""
     proved = await request.call(ProveVote(vote=request.path["id"]))
     return _make_download(proved, f"vote-{ids.short(request.path['id'])}")
 

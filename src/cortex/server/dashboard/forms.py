@@ -20,28 +20,23 @@ def read_text(request: PageRequest, name: str = "content") -> str:
 
 
 def read_line(request: PageRequest, name: str) -> str | None:
-    """Read a one-line field, or return None if it is empty."""
     return read_text(request, name).strip() or None
 
 
 def split_words(text: str | None) -> list[str]:
-    """Split a comma-separated list."""
     return [word.strip() for word in (text or "").split(",") if word.strip()]
 
 
 def parse_revision(text: str) -> int:
-    """Parse the revision that a page showed. Raises Invalid."""
     if not (text.isascii() and text.isdigit() and len(text) <= _REVISION_DIGITS_MAX):
         raise Invalid("the form has no valid revision", "reload the page and try again")
     return int(text)
 
 
 def redirect_with_notice(request: PageRequest, notice: ActionNotice, *segments: str, **query: object) -> Response:
-    """Redirect to a page that shows the notice."""
     token = request.notices.add(request.context.caller.grant.key, notice)
     return RedirectResponse(rendering.link(*segments, **query, done=token), 303)
 
 
 def pop_notice(request: PageRequest) -> ActionNotice | None:
-    """Remove and return the notice of the action that led to this page."""
     return request.notices.pop(request.context.caller.grant.key, request.query.get("done", ""))

@@ -42,7 +42,6 @@ async def show(request: PageRequest) -> Response:
 
 
 def _choose_default_entity(entities: list[EntitySummary]) -> str | None:
-    """Return the most mentioned entity, preferring one that is not a tag or a date."""
     return min(entities, key=lambda entity: entity.kind in {"tag", "date"}).name if entities else None
 
 

@@ -9,7 +9,6 @@ from cortex.server.dashboard.request import PageRequest
 
 
 async def show(request: PageRequest) -> Response:
-    """List all API keys, including revoked ones."""
     return await _render_page(request)
 
 

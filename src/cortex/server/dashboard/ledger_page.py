@@ -46,7 +46,6 @@ class VerificationJob:
 
     @property
     def findings(self) -> list[Finding]:
-        """The findings from both ledgers."""
         return [finding for report in (self.facts, self.votes) if report is not None for finding in report.findings]
 
 
@@ -57,7 +56,6 @@ class LedgerPage:
         self._last: VerificationJob | None = None
 
     async def show(self, request: PageRequest) -> Response:
-        """Show the checkpoints, past verifications and any verification in progress."""
         may = request.may(ledger.verify) and request.may(log.verify)
         signed = [await request.call(ListCheckpoints(log=log, limit=_SHOWN)) for log in LOGS] if may else []
         return rendering.page(
@@ -71,7 +69,6 @@ class LedgerPage:
         )
 
     async def verify(self, request: PageRequest) -> Response:
-        """Start a verification unless one is running, and redirect to its progress."""
         for operation in (ledger.verify, log.verify):
             request.permit(operation)
         if self._last is None or self._last.ended_at is not None:

@@ -70,7 +70,6 @@ class LinkLogin:
             raise Forbidden("the request comes from another web page", "use the dashboard's own links")
 
     def admit(self, request: HttpRequest) -> SignedIn | None:
-        """Return the owner if the request has the session cookie, and otherwise None."""
         if not self._has_session(request):
             return None
         if is_present(request):
@@ -97,7 +96,6 @@ class LinkLogin:
         return answer
 
     async def enter(self, request: HttpRequest) -> Response:
-        """Refuse the form for API keys."""
         raise Forbidden("this dashboard does not accept API keys", "run `cortex ui` for a new link")
 
     async def leave(self, request: HttpRequest) -> Response:

@@ -35,7 +35,6 @@ class LoadSample:
 
     @property
     def requests(self) -> int:
-        """The total number of requests answered."""
         return max(self.answered.values(), default=0)
 
 
@@ -47,7 +46,6 @@ class LoadSampler:
         self._samples: deque[LoadSample] = deque(maxlen=SAMPLES_MAX)
 
     async def run(self) -> None:
-        """Take a sample every SAMPLE_SECONDS until cancelled."""
         while True:
             self.look()
             await asyncio.sleep(SAMPLE_SECONDS)
@@ -84,7 +82,6 @@ class LoadSampler:
 
     @property
     def cache_hit_rate(self) -> float | None:
-        """The cache hit rate over the sampled period, or None if there were no lookups."""
         if not self._samples:
             return None
         first, last = self._samples[0], self._samples[-1]
@@ -98,7 +95,6 @@ def _read_latency_histogram() -> dict[float, int]:
 
 
 def _count_cache_lookups() -> tuple[int, int]:
-    """Return the number of cache lookups, and the number of hits on any level."""
     counts = {labels: series.value for labels, series in list(metrics.CACHE_LOOKUPS.series.items())}
     # Count lookups only on the first level, because each miss there is repeated on the next level.
     looked_up = sum(count for (level, _), count in counts.items() if level == "memory")

@@ -71,7 +71,6 @@ class KeyLogin:
         return SignedIn(admitted.name, self._authenticator.context(admitted, {}, "dashboard"))
 
     async def show(self, request: HttpRequest) -> Response:
-        """Show the sign-in form."""
         return self._render_login(request, request.query_params.get("next", ""))
 
     async def enter(self, request: HttpRequest) -> Response:
@@ -102,7 +101,6 @@ class KeyLogin:
         return answer
 
     async def leave(self, request: HttpRequest) -> Response:
-        """End the session."""
         await form_of(request)
         self._sessions.end(request.cookies.get(_get_cookie_name(request), ""))
         answer = RedirectResponse("/login", 303)
@@ -125,7 +123,6 @@ def _get_cookie_name(request: HttpRequest) -> str:
 
 
 def _sanitize_redirect(wanted: str) -> str:
-    """Return `wanted` if it is a path on this server, and otherwise "/"."""
     if not wanted.startswith("/") or wanted[1:2] in {"/", "\\"} or not wanted.isprintable() or not wanted.isascii():
         return "/"
     return wanted

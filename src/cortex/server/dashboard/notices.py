@@ -32,7 +32,6 @@ class NoticeStore:
         self._notices: OrderedDict[tuple[str | None, str], ActionNotice] = OrderedDict()
 
     def add(self, api_key: str | None, notice: ActionNotice) -> str:
-        """Store a notice for the caller with this API key id, and return its token."""
         token = secrets.token_urlsafe(12)
         self._notices[api_key, token] = notice
         while len(self._notices) > NOTICES_MAX:

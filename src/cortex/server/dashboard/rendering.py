@@ -46,7 +46,6 @@ def plain(value: Any) -> Any:
 
 
 def list_unseen(text: str) -> str:
-    """Return the distinct invisible characters of a text in `[U+XXXX]` form."""
     return str(plain("".join(sorted(set(_UNSEEN.findall(text))))))
 
 
@@ -78,7 +77,6 @@ def format_age(stored: str | None, now: str) -> str:
 
 
 def format_milliseconds(count: float) -> str:
-    """Format a duration, such as `2.5 ms` or `1.2 s`."""
     if count == float("inf"):
         return "long"
     return f"{count / 1000:g} s" if count >= 1000 else f"{count:g} ms"
@@ -114,7 +112,6 @@ def classify_diff_lines(patch: str) -> list[tuple[str, str]]:
 
 
 def shorten_tree_name(tree: str) -> str:
-    """Return a worktree's folder name, or the full name of any other tree."""
     return PurePath(tree).name if PurePath(tree).is_absolute() else tree
 
 

@@ -41,7 +41,6 @@ class PageRequest:
     notices: NoticeStore = field(default_factory=NoticeStore)
 
     async def call(self, request: Request[R]) -> R:
-        """Call an operation as this caller."""
         return await self.app.call(request, context=self.context)
 
     async def lately(self, request: Request[R]) -> R:
@@ -49,11 +48,9 @@ class PageRequest:
         return await self.kept.answer(self.context.caller, request, self.call)
 
     def permit(self, operation: Operation) -> None:
-        """Raise Forbidden unless the API key allows the operation."""
         permit(self.context.caller.grant, operation)
 
     def may(self, operation: Operation) -> bool:
-        """Check whether the API key allows the operation."""
         return permitted(self.context.caller.grant, operation)
 
     @property
@@ -62,7 +59,6 @@ class PageRequest:
         return self.context.caller.grant.key is None
 
     def get_query_value(self, name: str) -> str | None:
-        """Return a stripped query parameter, or None if it is missing or empty."""
         return self.query.get(name, "").strip() or None
 
     def chosen(self, name: str, *known: str) -> str:

@@ -51,12 +51,10 @@ class QueuePage:
         return names.pop() if len(names) == 1 else None
 
     def list_ids(self, action: str) -> list[str]:
-        """Return the IDs of the items that offer this action."""
         return [item.id for item in self.items if any(one.name == action for one in item.actions)]
 
 
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
-    """Show the page of the queue that the query names, by default the first."""
     return rendering.page(
         "review.html",
         200 if fault is None else status_of(fault),

@@ -210,7 +210,6 @@ async def _serve_asset(request: HttpRequest) -> Response:
 
 
 async def _set_theme(request: HttpRequest) -> Response:
-    """Store the theme in a cookie and redirect to the previous page."""
     chosen = (await form_of(request)).get("theme")
     back = request.headers.get("referer", "")
     where = back.partition("://")[2].partition("/")

@@ -85,7 +85,6 @@ async def show(request: PageRequest) -> Response:
 
 
 def parse_time(text: str) -> str:
-    """Convert a user-entered time to canonical form. Raises Invalid."""
     if plain := _NAIVE.fullmatch(text):
         day, clock, seconds = plain.groups()
         text = f"{day}T{clock or '00:00'}{seconds or ':00'}Z"
@@ -115,7 +114,6 @@ async def _find_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
 
 
 def _build_slider(days: Iterable[DayCount], now: str) -> Slider | None:
-    """Build the slider, or return None if there are no past facts."""
     known = [(f"{found.day}T00:00:00.000000Z", found.facts) for found in days]
     past = [(day, facts) for day, facts in known if times.is_stored(day) and day < now]
     if not past:

@@ -72,7 +72,6 @@ class LoginAttempts:
         self._failed: OrderedDict[str, list[float]] = OrderedDict()
 
     def check(self, address: str) -> None:
-        """Raise RateLimited if the address has failed too often."""
         recent = self._list_recent_failures(address)
         if len(recent) >= LOGINS_FAILED_MAX:
             wait = LOGINS_FAILED_SECONDS - (self._clock() - recent[0])

@@ -13,7 +13,6 @@ from structlog.typing import EventDict, WrappedLogger
 
 
 def formatter(form: str) -> logging.Formatter:
-    """Create the formatter for a value of the `log.format` setting."""
     finishing: list[Any] = [
         structlog.stdlib.ProcessorFormatter.remove_processors_meta,
         structlog.processors.format_exc_info,
@@ -25,7 +24,6 @@ def formatter(form: str) -> logging.Formatter:
 
 
 def _add_record_fields(_logger: WrappedLogger, _name: str, event: EventDict) -> EventDict:
-    """Put the time, level and logger name before the event's own fields."""
     record: logging.LogRecord = event["_record"]
     at = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
     described = {"time": f"{at}.{int(record.msecs):03}Z", "level": record.levelname.lower(), "logger": record.name}

@@ -25,7 +25,6 @@ _LEVEL_OF_OTHERS = logging.WARNING
 
 @contextmanager
 def log_to(settings: Settings, stream: TextIO | None = None) -> Iterator[None]:
-    """Write the log to `stream`, or to standard error, until the context exits."""
     output = logging.StreamHandler(sys.stderr if stream is None else stream)
     output.setFormatter(_LazyFormatter(settings.log_format))
     waiting: queue.Queue[Any] = queue.Queue(LOG_LINES_WAITING_MAX)

@@ -42,7 +42,6 @@ def tracing_middleware(environ: Mapping[str, str] = os.environ) -> Iterator[Wrap
 
 @contextmanager
 def traced_by(provider: Any) -> Iterator[Wrap]:
-    """Use a tracer provider for this process's spans until the context exits."""
     spans = importlib.import_module("cortex.server.observe.spans")
     tracer = provider.get_tracer("cortex", __version__)
     tracing.set_tracer(spans.TracerSpans(tracer))

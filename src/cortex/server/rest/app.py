@@ -81,7 +81,6 @@ class Rest:
             await _send(cached, scope, send)
 
     async def _handle_uncached(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Handle a request that is not in the response cache."""
         headers = headers_of(scope["headers"])
         task = self._deadlines.begin()
         try:
@@ -152,7 +151,6 @@ class Rest:
         return (methods, path_fields) if methods else self._code_table.find(scope["path"], scope["raw_path"])
 
     def _find_route(self, scope: Scope) -> tuple[HttpRoute, dict[str, str]]:
-        """Return a request's route and the fields in its path."""
         methods, path_fields = self._match_path(scope)
         route = methods.get("GET" if scope["method"] == "HEAD" else scope["method"])
         if route is None:

@@ -14,7 +14,6 @@ class Deadlines:
         self._timer: asyncio.TimerHandle | None = None
 
     def begin(self) -> asyncio.Task[Any]:
-        """Start the deadline for the current task."""
         loop = asyncio.get_running_loop()
         task = asyncio.current_task(loop)
         assert task is not None, "a request is answered by a task"
@@ -24,7 +23,6 @@ class Deadlines:
         return task
 
     def finish(self, task: asyncio.Task[Any] | None) -> None:
-        """Stop the deadline for a task."""
         if task is not None:
             self._ends.pop(task, None)
             self._over.discard(task)

@@ -71,7 +71,6 @@ def render_page() -> tuple[str, str]:
 
 
 def _build_security_headers(style: str) -> dict[str, str]:
-    """Return headers that forbid scripts, external resources and framing."""
     return {
         "content-security-policy": f"default-src 'none'; style-src {style}; frame-ancestors 'none'; base-uri 'none'",
         "x-content-type-options": "nosniff",
@@ -81,7 +80,6 @@ def _build_security_headers(style: str) -> dict[str, str]:
 
 
 def _describe_route(route: HttpRoute, spec: dict[str, Any], document: dict[str, Any]) -> dict[str, Any]:
-    """Build the template data for one route."""
     fields = [
         _describe_field(part["name"], part["in"], part["schema"], part["description"], needed=part["required"])
         for part in spec["parameters"]
@@ -139,7 +137,6 @@ def _build_curl_command(route: HttpRoute, needed: set[str]) -> str:
 
 
 def _format_inline_code(text: str) -> Markup:
-    """Escape text for HTML, with backticks as code."""
     parts = str(text).split("`")
     return Markup("").join(
         Markup("<code>{}</code>").format(part) if number % 2 else escape(part) for number, part in enumerate(parts)

@@ -59,7 +59,6 @@ class FileResponse:
 
 
 def _list_output_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
-    """Yield a field's output file, or each file in its output folder."""
     if path.is_dir():
         yield from ((f"{name}/{file.name}", file) for file in sorted(path.iterdir()))
     elif path.is_file():

@@ -46,7 +46,6 @@ class FileRequestHandler:
         receive: Receive,
         send: Send,
     ) -> None:
-        """Run a route's operation, and send its result with the files that it created."""
         permit(context.caller.grant, route.operation)  # check before accepting uploads
         async with self._create_folder(context.caller) as folder:
             uploads = Uploads(route.operation, folder)

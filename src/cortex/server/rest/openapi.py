@@ -150,13 +150,11 @@ def _describe_sync() -> Schema:
 
 
 def subject(path: str) -> str:
-    """Return a route's tag, from the first path segment after the version."""
     word = path.removeprefix("/v1").split("/")[1]
     return next((subject for subject, words in SUBJECTS.items() if word in words), "node")
 
 
 def _build_request_schema(route: HttpRoute, schema: Schema) -> Schema:
-    """Return a route's request schema without its private key fields."""
     private = {field.name for field in file_fields.file_fields(route.operation.request) if field.use == "private"}
     return {
         **_clean_schema(schema),
@@ -165,7 +163,6 @@ def _build_request_schema(route: HttpRoute, schema: Schema) -> Schema:
 
 
 def _describe_parameters(route: HttpRoute, schema: Schema) -> list[Schema]:
-    """Describe the path and query parameters."""
     parameters = []
     for name, part in schema["properties"].items():
         place = "path" if name in route.fields else "query"

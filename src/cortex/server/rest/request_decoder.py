@@ -60,7 +60,6 @@ def _make_body_reader(operation: Operation) -> Reader:
 
 
 def _refuse_private_keys(operation: Operation, fields: Mapping[str, object]) -> None:
-    """Raise Forbidden for a request that names a private key."""
     for field in file_fields.file_fields(operation.request):
         if field.use == "private" and fields.get(field.name):
             raise Forbidden(

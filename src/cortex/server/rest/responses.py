@@ -49,7 +49,6 @@ class ResponseHeaders:
 
 
 def response_headers(operation: Operation, member: tuple[str, str] | None) -> ResponseHeaders:
-    """Determine which headers an operation's responses need."""
     answered, asked = operation.response.__struct_fields__, operation.request.__struct_fields__
     # In code memory, `revision` refers to a tree and cannot be used with If-Match.
     about_facts = operation.order != "home"

@@ -165,7 +165,6 @@ class _Text(io.BytesIO):
 
 
 async def _stream_body(receive: Receive) -> AsyncIterator[bytes]:
-    """Yield the body as it arrives. Raises TooLarge beyond HTTP_FILES_BYTES_MAX."""
     size, more = 0, True
     while more:
         message = await receive()

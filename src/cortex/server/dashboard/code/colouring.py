@@ -38,7 +38,6 @@ _TOKENS = {
 
 
 def colour_source(text: str, path: str) -> list[ColouredLine]:
-    """Split source text into highlighted lines. `path` determines the language."""
     lines: list[ColouredLine] = [[]]
     for kind, piece in _split_tokens(text.replace("\r\n", "\n").removesuffix("\n"), detect_language(path) or ""):
         head, *rest = piece.split("\n")

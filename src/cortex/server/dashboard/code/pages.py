@@ -33,7 +33,6 @@ _PAGES: dict[tuple[str, str], Callable[[WorkspaceVisit], Awaitable[Response]]] =
 
 
 async def answer_request(method: str, request: PageRequest) -> Response:
-    """Show a page of code memory, or carry out one of its forms."""
     if "workspace" not in request.path:
         return await workspace_pages.show_workspaces(request)
     page = _PAGES.get((method, request.path.get("page", "")))

@@ -18,7 +18,6 @@ _OUTLINE_TOKENS = 30_000
 
 
 async def show_search(visit: WorkspaceVisit) -> Response:
-    """Show the search form and its results, or the error for an invalid query."""
     request, modes = visit.request, get_args(SearchMode)
     hits = fault = None
     if query := request.get_query_value("q"):
@@ -43,7 +42,6 @@ async def show_folder(visit: WorkspaceVisit) -> Response:
 
 
 async def show_file(visit: WorkspaceVisit) -> Response:
-    """Show a file's outline and the page of its source that contains `line`."""
     line = max(1, visit.read_number("line") or 1)
     first = line - (line - 1) % _LINES_PER_PAGE
     last = first + _LINES_PER_PAGE - 1

@@ -25,7 +25,6 @@ class WorkspaceVisit:
     tree: str | None
 
     async def ask(self, job: WorkspaceJob[R]) -> R:
-        """Run a job on this workspace and tree, with the caller's permissions."""
         tree = {"tree": self.tree} if isinstance(job, TreeJob) else {}
         return await self.request.call(replace(job, workspace=self.workspace, **tree))
 
