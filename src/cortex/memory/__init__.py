@@ -1,1 +1,1 @@
-"""Agent memory: facts with two clocks, their slots and threads, search and recall over them."""
+"""Agent memory: facts with valid and recorded time, fact keys, threads, search and recall."""

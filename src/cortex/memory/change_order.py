@@ -1,7 +1,7 @@
 """The order in which facts were changed.
 
-On a single node that is the order of the rows. In a merged file rows stand in the order of their arrival, so readers
-sort by `rev`, which is the same on every node. No index is kept for this, since single nodes would pay for it.
+On a single node this is the row order. A merged database stores rows in order of arrival, so readers sort by `rev`,
+which is the same on every node. There is no extra index for this, since it would also slow down single nodes.
 """
 
 from typing import TYPE_CHECKING, Any
@@ -13,10 +13,10 @@ from cortex.db.connect import Tx, value
 if TYPE_CHECKING:
     from cortex.retrieval.index.fuse import Fused
 
-# Up to so many revisions, or up to this share of all, are sorted. For more, the index of `rev` is walked.
+# Up to this many revisions, or this fraction of all, are sorted. Larger sets are read through the index on `rev`.
 SORTED_ROWS = 500
 SORTED_ONE_IN = 20
-# How many further results of equal score a search reads in order to choose the same ones on every node.
+# The number of extra results with a tied score that a search reads, so that every node picks the same ones.
 TIES_MAX = 5_000
 
 BY_REV = "FROM revision AS r INDEXED BY sqlite_autoindex_revision_1 CROSS JOIN project AS p ON p.id = r.project_id"
@@ -24,12 +24,12 @@ _BY_PROJECT = "FROM project AS p CROSS JOIN revision AS r ON p.id = r.project_id
 
 
 def is_merged(tx: Tx) -> bool:
-    """Whether the file has ever taken in entries of another node."""
+    """Check whether the database has ever received entries from another node."""
     return value(tx, "SELECT seen FROM member") is not None
 
 
 def order_ties(tx: Tx, ranked: list["Fused"]) -> list["Fused"]:
-    """Search results with those of equal score oldest first, as they already are on a single node."""
+    """Order search results with equal scores oldest first, as they already are on a single node."""
     if not is_merged(tx):
         return ranked
     rows: Any = tx.execute(
@@ -41,8 +41,10 @@ def order_ties(tx: Tx, ranked: list["Fused"]) -> list["Fused"]:
 
 
 def choose_source(tx: Tx, within: str, bindings: dict[str, Any]) -> str:
-    """The FROM clause by which the revisions that meet the indexed condition `within` are best read by `rev`."""
-    most = f"max({SORTED_ROWS}, (SELECT coalesce(max(id), 0) FROM revision) / {SORTED_ONE_IN})"
+    """Return the best FROM clause for reading the revisions that match `within` in `rev` order."""
+    threshold = f"max({SORTED_ROWS}, (SELECT coalesce(max(id), 0) FROM revision) / {SORTED_ONE_IN})"
     return (
-        BY_REV if value(tx, f"SELECT 1 {_BY_PROJECT} WHERE {within} LIMIT 1 OFFSET {most}", bindings) else _BY_PROJECT
+        BY_REV
+        if value(tx, f"SELECT 1 {_BY_PROJECT} WHERE {within} LIMIT 1 OFFSET {threshold}", bindings)
+        else _BY_PROJECT
     )

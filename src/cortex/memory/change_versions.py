@@ -1,4 +1,4 @@
-"""What answers are read from, as versions: two answers of the same versions were read from the same content."""
+"""Version stamps for the query cache. Two results with equal versions were read from the same content."""
 
 from collections.abc import Iterable
 from typing import Any, TypeAlias
@@ -7,34 +7,34 @@ import msgspec
 
 from cortex.db.connect import Tx
 
-# First the lock of kept answers, which forgetting changes; then what holds for the whole file; then the projects.
+# The cache secret (forgetting replaces it), then the database-wide versions, then one version for each project.
 Versions: TypeAlias = tuple[Any, ...]
 
 _PROJECT = "(SELECT id || ' ' || altered || ' ' || version FROM project WHERE name = ?)"
-# Without a list of projects the whole file counts: its token is another one with every commit.
+# A search of all projects depends on the entire database, whose token changes with every commit.
 _FILE = "(SELECT commit_token FROM file_state)"
 
 
 def read_versions(tx: Tx, names: tuple[str, ...] | None) -> Versions:
-    """The versions of what a search in these projects reads; None for all. Takes microseconds.
+    """Return the versions of the data that a search in these projects (None: all) reads. Takes microseconds.
 
-    The epoch changes when vectors or indexes are made anew, and the votes log's head with every event in it.
+    The epoch changes when vectors or indexes are rebuilt, and the head of the votes log changes with every event.
     """
     parts = _FILE if names is None else ", ".join([_PROJECT] * len(names)) or "0"
     row = tx.execute(
         f"SELECT l.secret, e.epoch, (SELECT head FROM vote_log), {parts} FROM answer_lock AS l, vector_epoch AS e",
         names or (),
     ).fetchone()
-    assert row is not None, "the file has its one lock and its one epoch"
+    assert row is not None, "answer_lock and vector_epoch have exactly one row each"
     return tuple(row)
 
 
 def only_grew(before: Versions, current: Versions) -> bool:
-    """Whether nothing happened between these versions but that projects got facts, or vectors, that they had not."""
-    return len(before) == len(current) and all(map(_grown, before, current))
+    """Check whether the only changes between two versions are added facts or vectors."""
+    return len(before) == len(current) and all(map(_has_only_grown, before, current))
 
 
-def _grown(before: Any, current: Any) -> bool:
+def _has_only_grown(before: Any, current: Any) -> bool:
     if before == current:
         return True
     return (
@@ -43,29 +43,29 @@ def _grown(before: Any, current: Any) -> bool:
 
 
 def mark_changed(tx: Tx, names: Iterable[str]) -> None:
-    """Something that is found in these projects changed."""
-    # A row at a time: for a statement of several rows SQLite makes a savepoint, at which FTS5 flushes its memory.
+    """Record that the searchable content of these projects changed."""
+    # Update one row at a time. A multi-row statement opens a savepoint, which makes FTS5 flush its buffer.
     for name in names:
         tx.execute("UPDATE project SET version = random(), altered = random() WHERE name = ?", (name,))
 
 
 def mark_added(tx: Tx, names: Iterable[str]) -> None:
-    """These projects got facts, and nothing else changed in them."""
+    """Record that facts were added to these projects, and that nothing else changed."""
     for name in names:
         tx.execute("UPDATE project SET version = random() WHERE name = ?", (name,))
 
 
 def mark_changed_by(tx: Tx, revision_ids: Iterable[int]) -> None:
-    """Something that is derived from these revisions, and shows in answers, changed."""
-    mark_changed(tx, _of(tx, revision_ids))
+    """Record that data derived from these revisions changed in a way that affects results."""
+    mark_changed(tx, _list_projects(tx, revision_ids))
 
 
 def mark_added_by(tx: Tx, revision_ids: Iterable[int]) -> None:
-    """These revisions got vectors that they had not."""
-    mark_added(tx, _of(tx, revision_ids))
+    """Record that these revisions got new vectors."""
+    mark_added(tx, _list_projects(tx, revision_ids))
 
 
-def _of(tx: Tx, revision_ids: Iterable[int]) -> list[str]:
+def _list_projects(tx: Tx, revision_ids: Iterable[int]) -> list[str]:
     rows: list[Any] = tx.execute(
         "SELECT DISTINCT p.name FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
         " CROSS JOIN project AS p ON p.id = r.project_id",
@@ -75,9 +75,9 @@ def _of(tx: Tx, revision_ids: Iterable[int]) -> list[str]:
 
 
 def mark_forgotten(tx: Tx) -> None:
-    """A fact was forgotten: no answer that is kept elsewhere can be read from now on, and those kept here are empty.
+    """Invalidate cached results after a fact is forgotten: replace the cache secret and clear stored responses.
 
-    Also those to come of changes that are made (ops/idempotency.py): where an answer was emptied, none is written.
+    This also covers requests in progress, because ops/idempotency.py never overwrites a cleared response.
     """
     tx.execute("UPDATE answer_lock SET secret = randomblob(32)")
     tx.execute("DELETE FROM asked_often")

@@ -1,4 +1,4 @@
-"""Figures of a file: how much it holds, by the tables themselves."""
+"""Row counts of a database."""
 
 from msgspec import Struct
 
@@ -8,7 +8,7 @@ from cortex.memory.projects import IN_USE
 
 
 class Counts(Struct, frozen=True, kw_only=True):
-    """Counts over all projects and all origins of the ledger; `facts` are those that are believed."""
+    """Counts over all projects and ledger origins. `facts` counts only current facts."""
 
     facts: int
     revisions: int
@@ -21,7 +21,6 @@ class Counts(Struct, frozen=True, kw_only=True):
 
 
 def count(tx: Tx) -> Counts:
-    """Count on the snapshot of `tx`."""
     return Counts(
         facts=integer(tx, "SELECT count(*) FROM revision WHERE retired_at IS NULL"),
         revisions=integer(tx, "SELECT count(*) FROM revision"),

@@ -1,4 +1,4 @@
-"""Making sure that what was forgotten is gone: samples of a text, and looking for them in the raw files."""
+"""Proof of erasure: samples of a fact are taken before it is erased, and the raw files are then scanned for them."""
 
 from collections.abc import Generator, Iterable
 from contextlib import closing
@@ -14,7 +14,7 @@ from cortex.db.sqlite_errors import translate
 from cortex.ledger.fact_fields import fields_with
 from cortex.retrieval.index.vector_store import WINDOW
 
-# The largest page: SQLite itself never reads more at once.
+# The largest page size. SQLite itself never reads more at once.
 _CHUNK_BYTES = 1 << 16
 _PIECE_BYTES = 48
 _PIECE_BYTES_MIN = 8
@@ -25,9 +25,9 @@ _VECTORS_MAX = 64
 
 @dataclass(frozen=True)
 class Sample:
-    """Bytes that a fact left in the file.
+    """Bytes that a fact left in the database file.
 
-    A salt is nobody else's. A piece of text may stand in other facts too, and the same text has the same vector.
+    A salt is unique to its fact. A piece of text or a vector may also belong to other facts.
     """
 
     found: bytes
@@ -35,10 +35,7 @@ class Sample:
 
 
 def samples(tx: Tx, fact_id: str) -> tuple[Sample, ...]:
-    """The salts of a fact's last revisions, pieces of their texts, of its vectors and of the reasons of votes.
-
-    Taken before it is erased.
-    """
+    """Sample the salts, texts, vectors and vote reasons of a fact's last revisions. Call this before erasing it."""
     rows = tx.execute(
         "SELECT salt, content FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT ?", (fact_id, _REVISIONS_MAX)
     )
@@ -54,12 +51,12 @@ def samples(tx: Tx, fact_id: str) -> tuple[Sample, ...]:
     )
     for salt, reason in reasons:
         taken += [Sample(salt, "salt"), Sample(reason.encode()[:_PIECE_BYTES], "text")]
-    taken += [Sample(codes[:_PIECE_BYTES], "vector") for codes in _codes(tx, fact_id)]
+    taken += [Sample(codes[:_PIECE_BYTES], "vector") for codes in _read_vector_codes(tx, fact_id)]
     return tuple(dict.fromkeys(taken))
 
 
-def _codes(tx: Tx, fact_id: str) -> list[bytes]:
-    """The vectors of a fact's last passages, and of the windows that it stands in."""
+def _read_vector_codes(tx: Tx, fact_id: str) -> list[bytes]:
+    """Return the vectors of a fact's last passages, and of the dialogue windows that contain it."""
     rows = tx.execute(
         "SELECT codes FROM (SELECT v.id, v.codes FROM vector AS v JOIN revision AS r ON r.id = v.revision_id"
         " WHERE r.fact_id = ?1 UNION SELECT v.id, v.codes FROM revision AS r JOIN turn_window AS own ON own.id = r.id"
@@ -71,35 +68,35 @@ def _codes(tx: Tx, fact_id: str) -> list[bytes]:
 
 
 def scan(path: Path, wanted: Iterable[Sample]) -> tuple[Sample, ...]:
-    """Those of `wanted` that the database file or its write-ahead log still holds."""
-    left = set(wanted)
+    """Return the samples that still occur in the database file or its write-ahead log."""
+    remaining = set(wanted)
     hit: set[Sample] = set()
-    overlap = max((len(sample.found) for sample in left), default=1) - 1
+    overlap = max((len(sample.found) for sample in remaining), default=1) - 1
     for file in (path, Path(f"{path}-wal")):
         if stat_or_none(file) is None:
             continue
         with closing(_read_chunks(file)) as chunks:
             tail = b""
-            while left and (chunk := next(chunks, b"")):
+            while remaining and (chunk := next(chunks, b"")):
                 window = tail + chunk
-                here = {sample for sample in left if sample.found in window}
-                hit |= here
-                left -= here
+                matches = {sample for sample in remaining if sample.found in window}
+                hit |= matches
+                remaining -= matches
                 tail = window[-overlap:] if overlap else b""
     return tuple(hit)
 
 
 def _read_chunks(file: Path) -> Generator[bytes, None, None]:
-    """The bytes of a file, read through SQLite, which keeps the descriptor open while the process has locks on it.
+    """Read a file through SQLite, which keeps the descriptor open while the process has locks on the file.
 
-    Closing one of our own would drop all of those locks (sqlite.org/howtocorrupt.html, 2.2).
+    Closing a descriptor of our own would drop all those locks (sqlite.org/howtocorrupt.html, 2.2).
     """
     try:
         raw = apsw.VFSFile("", str(file), [apsw.SQLITE_OPEN_READONLY | apsw.SQLITE_OPEN_MAIN_DB, 0])
         try:
             for offset in range(0, size := raw.xFileSize(), _CHUNK_BYTES):
                 wanted = min(_CHUNK_BYTES, size - offset)
-                # A read that comes up short, in a log that was emptied meanwhile, ends the file.
+                # If the log was truncated in the meantime, the read comes up short, which marks the end.
                 yield raw.xRead(wanted, offset)
         finally:
             raw.xClose()
@@ -108,17 +105,19 @@ def _read_chunks(file: Path) -> Generator[bytes, None, None]:
 
 
 def held_elsewhere(tx: Tx, sample: Sample) -> bool:
-    """Whether this piece stands in something that is still kept: a fact's text, its labels, a name, its vector."""
+    """Check whether a sample also occurs in data that is still stored, such as another fact's text or vector."""
     if sample.of == "vector":
         same = "SELECT 1 FROM vector WHERE substr(codes, 1, ?) = ? LIMIT 1"
         return value(tx, same, (len(sample.found), sample.found)) is not None
     if sample.of == "salt":
         return False
     piece = sample.found.decode(errors="ignore")
-    return any(value(tx, _holds(table, columns), (piece,)) is not None for table, columns in _TEXTS.items())
+    return any(
+        value(tx, _build_contains_sql(table, columns), (piece,)) is not None for table, columns in _TEXTS.items()
+    )
 
 
-# Every column with text that people or programs gave.
+# Every column that holds text supplied by callers.
 _TEXTS = {
     "revision": (*fields_with("text", "line", "json"), "actor", "grams"),
     "project": ("name",),
@@ -131,19 +130,19 @@ _TEXTS = {
 }
 
 
-def _holds(table: str, columns: tuple[str, ...]) -> str:
+def _build_contains_sql(table: str, columns: tuple[str, ...]) -> str:
     return f"SELECT 1 FROM {table} WHERE {' OR '.join(f'instr({column}, ?1)' for column in columns)} LIMIT 1"
 
 
 def unscrubbed(tx: Tx) -> list[str]:
-    """Facts that were erased while the raw files could not be cleaned, or were found not to be clean afterwards."""
+    """Return the erased facts whose traces may remain in the raw files, because scrubbing failed or found some."""
     return [row[0] for row in tx.execute(f"SELECT id FROM fact WHERE {UNSCRUBBED} ORDER BY id")]
 
 
-# As the index has it.
+# This must match the condition of the partial index.
 UNSCRUBBED = "erased_at IS NOT NULL AND scrubbed_at IS NULL"
 
 
 def mark_scrubbed(tx: Tx, fact_ids: Iterable[str], at: str) -> None:
-    """Note that the raw files were cleaned after these facts were erased."""
+    """Record that the raw files were scrubbed after these facts were erased."""
     tx.executemany("UPDATE fact SET scrubbed_at = ? WHERE id = ?", [(at, fact_id) for fact_id in fact_ids])

@@ -1,7 +1,7 @@
-"""Facts by number, as CORTEX 4 named them.
+"""Numeric fact ids, as used by CORTEX 4.
 
-A fact from such a file has its number in its meta, so it survives export and replication. Any other fact's number is
-made of the last 52 bits of its id: nothing is stored, and every node computes the same.
+A fact imported from CORTEX 4 has its number in `meta`, so the number survives export and replication. Any other fact's
+number is computed from the last 52 bits of its id, so nothing is stored and every node agrees.
 """
 
 import re
@@ -13,14 +13,14 @@ from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 
 _SUFFIX_DIGITS = 13
-# Computed numbers lie between this and 2**53: above all old ones, and exact in JSON.
+# Computed numbers range from this value to 2**53, which is above all old numbers and still exact in JSON.
 _COMPUTED_FROM: int = 16**_SUFFIX_DIGITS
-# Eight digits without `#` are an id as it is shown.
+# Eight digits without `#` are a short id, not a number.
 _NUMBER = re.compile(r"#[0-9]{1,16}|[1-9][0-9]{0,6}")
 
 
 def number_of(fact: Fact) -> int:
-    """A number by which `expand_number` finds this fact."""
+    """Return a number that `expand_number` resolves to this fact."""
     earlier = (fact.meta or {}).get("cortex4")
     if isinstance(earlier, dict) and type(earlier.get("id")) is int and 0 <= earlier["id"] < _COMPUTED_FROM:
         return int(earlier["id"])
@@ -28,10 +28,10 @@ def number_of(fact: Fact) -> int:
 
 
 def expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
-    """The id, or the end of the id, that a number stands for; any other name as it is.
+    """Resolve a fact number to an id or id suffix. Any other name is returned unchanged.
 
-    Where facts have old numbers, an unknown number is NotFound. It is never tried as a part of an id, or repeating
-    `forget 1234` could erase a second fact.
+    If any fact has an old number, an unknown number raises NotFound. It is never tried as part of an id, because
+    repeating `forget 1234` could then erase a second fact.
     """
     if not _NUMBER.fullmatch(name):
         return name
@@ -49,9 +49,12 @@ def expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
     )
     ids = sorted({str(row[0]) for row in rows})
     if len(ids) > 1:
-        raise Conflict(f"{len(ids)} facts had the number {number}, among them {' and '.join(ids[:2])}", "give the id")
+        raise Conflict(
+            f"ambiguous number {number}: it matches {len(ids)} facts, including {' and '.join(ids[:2])}",
+            "pass the id instead",
+        )
     if not ids and (
         name.startswith("#") or value(tx, f"SELECT 1 {numbered} AND r.meta ->> '$.cortex4.id' LIMIT 1", bindings)
     ):
-        raise NotFound(f"no fact has the number {number}", "for an id, give its last 8 hex digits")
+        raise NotFound(f"no fact has the number {number}", "if you meant an id, pass its last 8 hex digits")
     return ids[0] if ids else name

@@ -1,7 +1,7 @@
-"""Recognising a part of a file that was imported before, also after its fact was forgotten or its file was moved.
+"""Recognition of previously imported parts of a file, even after the fact was forgotten or the file was moved.
 
-A forgotten part leaves a mark: an HMAC under a key derived from the signing key. That key is in no database, plain
-backup or export, so their readers cannot check a guess against a mark. Marks never leave the file.
+A forgotten part leaves a mark: an HMAC under a key derived from the signing key. That key is not in any database, plain
+backup or export, so their readers cannot test a guess against a mark. Marks never leave the database.
 """
 
 import hmac
@@ -14,9 +14,9 @@ from cortex.db.connect import Tx, value
 from cortex.ledger.mark_entries import PREFIX as MARK_PREFIX
 
 if TYPE_CHECKING:
-    from cortex.ledger.node_key import NodeKey  # hooks import this module, and sign nothing
+    from cortex.ledger.node_key import NodeKey  # hooks import this module but never sign
 
-# A shorter text, such as "ok", is common enough to need its context to be recognised.
+# A shorter text, such as "ok", is so common that it is identified together with its position.
 DISTINCT_CHARS_MIN = 24
 _MARK_BYTES = 16
 _IS_IMPORT = f"e.kind = 'import' AND e.subject NOT LIKE '{MARK_PREFIX}%'"
@@ -35,12 +35,14 @@ class FilePart(NamedTuple):
 
     @property
     def is_section(self) -> bool:
-        """Whether it is a section of a document."""
+        """True if the part is a section of a document."""
         name = (self.source or "").rpartition("#")[0]
         return bool(name) and (self.key or "").startswith(f"{name}#")
 
     def identify(self) -> bytes:
-        """Leaves out the file's name, title and outer headings, which change without this part changing."""
+        """Return the bytes that identify the part. The file's name, title and outer headings may change, so are
+        omitted.
+        """
         text, label = self.content, self.key
         if self.is_section:
             label, path = None, msgspec.json.decode(self.meta or "{}").get("path")
@@ -51,22 +53,22 @@ class FilePart(NamedTuple):
 
 
 def derive_secret(key: "NodeKey") -> bytes | None:
-    """The key of the marks. None without a signing key."""
+    """Derive the HMAC key of the marks, or return None if there is no signing key."""
     return hmac.digest(key.read_seed(""), b"cortex-import-marks/v1", "sha256") if key.exists() else None
 
 
 def compute_mark(secret: bytes, part: FilePart) -> bytes:
-    """The mark that a part leaves when it is forgotten."""
+    """Return the mark that a part leaves when it is forgotten."""
     return hmac.digest(secret, part.identify(), "sha256")[:_MARK_BYTES]
 
 
 def hide_digest(key: "NodeKey", digest: bytes) -> bytes:
-    """A file's digest as it is stored: keyed, since the plain one would confirm a guess at a small file's text."""
+    """Return a file's digest in its stored, keyed form. A plain digest would confirm a guess at a small file."""
     return hmac.digest(key.read_seed(""), b"cortex-import-digest/v1" + digest, "sha256")
 
 
 def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
-    """Mark facts that are about to be erased. One that was evidently not imported leaves no mark."""
+    """Store marks for facts that are about to be erased, except those that were clearly not imported."""
     secret = derive_secret(key)
     if secret is None:
         return
@@ -81,7 +83,7 @@ def mark_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str]) -> None:
 
 
 def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
-    """The forgotten facts of a project with this mark. One that a restore dropped counts for every project."""
+    """Return the project's forgotten facts with this mark. A fact that a restore dropped counts for every project."""
     rows = tx.execute(
         "SELECT m.fact_id FROM forgotten_part AS m LEFT JOIN fact AS f ON f.id = m.fact_id WHERE m.mark = ? AND"
         " (f.erased_at IS NOT NULL AND f.project_id = (SELECT id FROM project WHERE name = ?)"
@@ -92,8 +94,8 @@ def find_forgotten(tx: Tx, mark: bytes, project: str) -> list[str]:
 
 
 def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
-    """Whether a ledger entry was written together with others, as those of an import are."""
-    # A single store can have further entries too: the ends of the facts that it replaces, and a pin.
+    """Check whether a ledger entry was written in a batch with others, as the entries of an import are."""
+    # Storing one fact can also write extra entries, for the facts that it replaces and for a pin. These do not count.
     query = (
         "SELECT 1 FROM transactions AS t JOIN transactions AS e ON e.log = t.log AND e.idx >= t.batch"
         " AND e.idx < t.batch + t.batch_n AND e.idx <> t.idx WHERE t.log = ? AND t.idx = ?"
@@ -103,12 +105,12 @@ def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
 
 
 def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
-    """Whether a ledger entry belongs to a command that ends with the entry of an import."""
+    """Check whether a ledger entry belongs to a batch that ends with an import entry."""
     return value(tx, select_is_import("?", "?"), (log, idx)) == 1
 
 
 def select_is_import(log: str, idx: str) -> str:
-    """The query of `is_import_entry`, for two SQL expressions."""
+    """Return the query of `is_import_entry` for two SQL expressions."""
     return (
         f"SELECT {_IS_IMPORT} FROM transactions AS t JOIN transactions AS e ON e.log = t.log"
         f" AND e.idx = t.batch + t.batch_n - 1 WHERE t.log = {log} AND t.idx = {idx}"

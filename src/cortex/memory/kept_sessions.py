@@ -1,6 +1,6 @@
-"""The sessions that hooks kept: facts that say what was done, and would crowd out what is known.
+"""Agent sessions saved by hooks. These facts record activity, and are filtered so they do not crowd out knowledge.
 
-They are told by their type and key, so that those in older files are known too.
+They are recognised by their type and key, which also works in older databases.
 """
 
 import re
@@ -10,21 +10,21 @@ from typing import Literal, TypeAlias
 TYPE = "episode"
 KEY_PREFIX = "session "
 
-# Of a revision aliased `r`.
+# A condition on a revision aliased `r`.
 KEPT = f"(r.type = '{TYPE}' AND ifnull(r.key, '') GLOB '{KEY_PREFIX}*')"
 
-# Whether kept sessions are among the facts that are looked at, or are all that is.
+# Selects whether a query includes saved sessions, excludes them, or returns only them.
 Sessions: TypeAlias = Literal["with", "without", "only"]
 
-# What begins the lines of such a fact.
+# The labels that start the lines of a saved session.
 FILES = "Files written"
 COMMITS = "Commits"
-# One line for each turn, the earliest first. FOUND is used if the session changed nothing.
+# Each turn has one such line, earliest first. FOUND is used if the session changed nothing.
 OUTCOME = "Outcome"
 FOUND = "Found"
-# Stands for a sentence that the user has forgotten.
+# Replaces a sentence that the user asked to forget.
 FORGOTTEN = "[forgotten]"
-# Fewer words of a sentence that was cut, such as "The root cause was…", tell nothing.
+# A truncated sentence with fewer words, such as "The root cause was…", reveals nothing.
 _QUOTED_WORDS_MIN = 5
 _OLDER = re.compile("Session in [^.]+. Asked: ")
 
@@ -32,30 +32,30 @@ CONDITIONS: dict[Sessions, tuple[str, ...]] = {"with": (), "without": (f"NOT {KE
 
 
 def session_key(session: str) -> str:
-    """The key of a session's fact. The end of a session's id tells it apart, and every recall shows the key."""
+    """Return the key of a session's fact. It uses only the end of the id, since every recall shows the key."""
     return f"{KEY_PREFIX}{session[-8:]}"
 
 
 def is_idle(key: str | None, content: str) -> bool:
-    """Whether a fact is a kept session in which nothing was written or committed, as older hooks kept them."""
+    """Check whether a fact is a session that wrote and committed nothing. Only older hooks saved those."""
     if not (key or "").startswith(KEY_PREFIX) or not _OLDER.match(content):
         return False
-    return not any(f"\n{told}: " in content for told in (FILES, COMMITS))
+    return not any(f"\n{label}: " in content for label in (FILES, COMMITS))
 
 
 def drop_files(content: str) -> str:
-    """A session's text without its list of files, for where there is little room."""
+    """Return a session's text without its list of files, to save space."""
     return "\n".join(line for line in content.split("\n") if not line.startswith(f"{FILES}: "))
 
 
 def remove_sentences(text: str, sentences: Iterable[str]) -> str:
-    """A text with FORGOTTEN in place of these sentences. Either side may have cut a sentence short with "…"."""
+    """Replace these sentences in `text` with FORGOTTEN. Either copy of a sentence may be truncated with "…"."""
     for sentence in sentences:
         words = sentence.removesuffix("…").split()
-        whole = r"\s+".join(map(re.escape, words))
+        pattern = r"\s+".join(map(re.escape, words))
         if sentence.endswith("…"):
-            whole += r"[^\n]*?(?:[.!?…](?=\s|”|$)|(?=”?(?:\n|$)))"
-        text = re.sub(whole, FORGOTTEN, text)
+            pattern += r"[^\n]*?(?:[.!?…](?=\s|”|$)|(?=”?(?:\n|$)))"
+        text = re.sub(pattern, FORGOTTEN, text)
         for count in range(len(words), _QUOTED_WORDS_MIN - 1, -1):
             text = text.replace(f"{' '.join(words[:count])}…", FORGOTTEN)
     return text

@@ -1,4 +1,4 @@
-"""How much of a memory is not English, estimated from a sample whose cost does not grow with the file."""
+"""An estimate of the share of non-English facts, from a fixed-size sample."""
 
 import math
 import re
@@ -9,17 +9,17 @@ from cortex.retrieval.index import full_text, languages
 
 SAMPLE_FACTS = 200
 SAMPLE_CHARS = 300
-# Fewer facts in other languages than this count as none.
+# If the sample has fewer non-English facts than this, the share is 0.
 FOREIGN_FACTS_MIN = 3
 
 _WORD = re.compile(r"[^\W\d_]+")
-# For ASCII text this finds the same words in a fifth of the time.
+# For ASCII text, this table finds the same words as _WORD, five times faster.
 _NOT_LETTERS = {point: " " for point in range(128) if not chr(point).isalpha()}
-# Code and addresses are in no language.
+# Code and URLs are ignored, since they have no language.
 _CODE = re.compile(r"`[^`]*`|[!-~]*[/_=][!-~]*")
 _CODE_SIGN = re.compile("[`/_=]")
 _NOT_LATIN = re.compile("[^\0-\u036f\u1e00-\u1eff]")
-# Its multiples spread evenly, and fall in step with no pattern in which facts were stored.
+# Multiples of the golden ratio spread evenly and do not align with any periodic pattern in the rows.
 _GOLDEN_RATIO = (math.sqrt(5) - 1) / 2
 _SAMPLE = (
     "SELECT id, substr(content, 1, ?1) FROM revision WHERE id BETWEEN ?2 AND ?2 + 20 AND retired_at IS NULL LIMIT 1"
@@ -27,7 +27,7 @@ _SAMPLE = (
 
 
 def estimate_foreign_share(tx: Tx) -> float:
-    """The share of the current facts that are not English, from 0 to 1. The same file gives the same answer."""
+    """Return the share of current facts that are not English, from 0 to 1. The result is deterministic."""
     last = integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
     spread = (1 + int(n * _GOLDEN_RATIO % 1 * last) for n in range(SAMPLE_FACTS))
     starts = range(1, last + 1) if last <= SAMPLE_FACTS else spread
@@ -38,7 +38,7 @@ def estimate_foreign_share(tx: Tx) -> float:
 
 
 def is_foreign(text: str) -> bool:
-    """Whether a text shows another language than English: by its script, its stop words, or its accents."""
+    """Check whether a text's script, stop words or accents indicate a language other than English."""
     prose = _CODE.sub(" ", text) if _CODE_SIGN.search(text) else text
     words = prose.translate(_NOT_LETTERS).split() if prose.isascii() else _WORD.findall(prose)
     letters = "".join(words)

@@ -1,4 +1,4 @@
-"""Reading facts: by id or part of one, listed in pages, with their history."""
+"""Queries for facts: by full or partial id, by filter, and with their history."""
 
 import heapq
 import re
@@ -29,9 +29,9 @@ NEARBY_CHARS_MAX = 160
 _HEX = re.compile(r"[0-9a-f]{1,32}")
 
 _SUMS = "v.verdict || ' ' || v.resolved || ' ' || v.sigma_e6 || ' ' || ifnull(v.tenths, '')"
-# What the votes on a revision (aliased `r`) come to, as `tally.parse_tally` reads it; null where there are none.
+# The vote tally of a revision aliased `r`, in the format of `tally.parse_tally`. NULL if there are no votes.
 STANDING = select_tally(_SUMS)
-# The objection of a tally (aliased `v`) as JSON. A person who resolves a fact as true overrules the earlier ones.
+# The objection of a tally aliased `v`, as JSON. Resolving a fact as true overrules earlier objections.
 OBJECTION = (
     f"(SELECT json_array(c.agent, e.reason, v.counted_con - 1, {unvouched_sql('c.agent')}) FROM vote_current AS c"
     " CROSS JOIN vote_ledger AS b ON b.id = c.leaf + 1 CROSS JOIN vote_reason AS e ON e.event_id = b.event_id"
@@ -39,18 +39,18 @@ OBJECTION = (
     " (SELECT 1 FROM vote_ledger AS s WHERE s.kind <> 'vote' AND s.kind = 'resolve' AND s.id > b.id"
     f" AND s.event ->> '$.fact' = v.fact)) ORDER BY {unvouched_sql('c.agent')}, c.weight_e6 DESC, c.leaf DESC LIMIT 1)"
 )
-# Both in one column, so that a fact without votes costs one look into one index.
+# Tally and objection share one column, so that a fact without votes costs a single index lookup.
 _VOTES = select_tally(
     f"{_SUMS} || '|' || ifnull(iif(v.counted_con, {OBJECTION}, NULL), '')", f"{_SUMS} || '|' || ifnull(v.objection, '')"
 )
 _NOT_FALSE = f"ifnull({select_tally('v.resolved')}, 0) >= 0"
-# The verdict that readers see, as `tally.shown_verdict` has it.
+# The verdict that readers see. This must match `tally.shown_verdict`.
 _VERDICT = select_tally("iif(v.resolved, iif(v.resolved > 0, 'verified', 'disputed'), v.verdict)")
 
-# What a revision says: its FACT_FIELDS in their order.
+# The FACT_FIELDS of a revision, in order.
 SAID = ", ".join(f"r.{name}" for name in FACT_FIELDS)
 
-# Ending a replaced fact does not make it one's own.
+# The author of a fact's text. An agent that only ends a replaced fact does not become its author.
 _AUTHOR = (
     f"iif(r.number = 1, r.actor, (SELECT same.actor FROM revision AS same WHERE {SAME_STATEMENT}"
     " ORDER BY same.number LIMIT 1))"
@@ -60,7 +60,7 @@ COLUMNS = f"r.fact_id, p.name, {SAID}, r.recorded_at, r.retired_at, r.number, {_
 
 
 def columns(chars: int) -> str:
-    """COLUMNS with each long text cut to its first `chars` characters, but for texts with a NUL: substr ends there."""
+    """Return COLUMNS with the content truncated to `chars`. Texts with a NUL are not, since substr stops there."""
     short = f"octet_length(r.content) <= {chars} OR instr(r.content, char(0))"
     return COLUMNS.replace("r.content", f"CASE WHEN {short} THEN r.content ELSE substr(r.content, 1, {chars}) END")
 
@@ -75,35 +75,35 @@ _ROW = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", 
 
 
 def fact_of_row(row: tuple[Any, ...]) -> Fact:
-    """A row of COLUMNS as a Fact."""
+    """Convert a row of COLUMNS to a Fact."""
     return Fact(**decode_row(row))
 
 
 def decode_row(row: tuple[Any, ...]) -> dict[str, Any]:
-    """A row of COLUMNS as the fields of a Fact."""
-    shown = dict(zip(_ROW, row))  # noqa: B905 - the last column, what votes came to, has no name
-    shown["tags"], shown["pinned"] = _decode_tags(shown["tags"]), bool(shown["pinned"])
-    if shown["meta"] is not None:
-        shown["meta"] = _decode_meta(shown["meta"])
+    """Convert a row of COLUMNS to the fields of a Fact."""
+    fields = dict(zip(_ROW, row))  # noqa: B905  # the last column, the vote tally, is handled below
+    fields["tags"], fields["pinned"] = _decode_tags(fields["tags"]), bool(fields["pinned"])
+    if fields["meta"] is not None:
+        fields["meta"] = _decode_meta(fields["meta"])
     if row[-1] is not None:
         sums, _, objection = row[-1].partition("|")
-        shown["verdict"], shown["resolved"], shown["consensus_score"] = tally.parse_tally(sums)
+        fields["verdict"], fields["resolved"], fields["consensus_score"] = tally.parse_tally(sums)
         if objection:
             agent, reason, others, unvouched = msgspec.json.decode(objection)
             reason = abridge(" ".join(_redact_secrets(reason).split()), OBJECTION_CHARS_MAX)
-            shown["objection"] = Objection(agent=agent, reason=reason, others=others, vouched=not unvouched)
-    return shown
+            fields["objection"] = Objection(agent=agent, reason=reason, others=others, vouched=not unvouched)
+    return fields
 
 
 def _redact_secrets(reason: str) -> str:
-    """A reason without the credentials that were let through: it reaches every agent, unasked."""
+    """Redact credentials in a vote's reason, because objections are shown to every agent unprompted."""
     from cortex.base.sensitive import credentials, match
 
     return match.redact(reason, credentials.find(reason))
 
 
 def read_nearby(tx: Tx, fact_ids: Iterable[str]) -> list[NearbyFact]:
-    """Those of these facts that are believed and not resolved as false, each with the beginning of its text."""
+    """Return those of the facts that are current and not resolved as false, with shortened texts."""
     read = (
         f"SELECT p.name, substr(r.content, 1, {NEARBY_CHARS_MAX + 1}) {FROM}"
         f" WHERE r.fact_id = ? AND r.retired_at IS NULL AND {_NOT_FALSE}"
@@ -116,7 +116,7 @@ def read_nearby(tx: Tx, fact_ids: Iterable[str]) -> list[NearbyFact]:
 
 
 def get_revision(tx: Tx, row_id: int) -> Fact:
-    """One revision by its row number."""
+    """Return the revision with this row id."""
     row = tx.execute(f"SELECT {COLUMNS} {FROM} WHERE r.id = ?", (row_id,)).fetchone()
     assert row is not None, f"revision row {row_id}"
     return fact_of_row(row)
@@ -124,7 +124,7 @@ def get_revision(tx: Tx, row_id: int) -> Fact:
 
 _ID_DIGITS = 32
 _WHOLE = "SELECT id, erased_at, project_id FROM fact WHERE id = :first"
-# The latest facts have no tail yet. Left to itself, SQLite would look for them among all.
+# Recent facts have no tail yet. Without INDEXED BY, SQLite would scan all facts for them.
 _PARTS = (
     "SELECT id, erased_at, project_id FROM fact WHERE id >= :first AND id < :past UNION"
     " SELECT id, erased_at, project_id FROM fact_by_tail WHERE tail >= :tail AND tail < :past_tail UNION"
@@ -134,59 +134,60 @@ _PARTS = (
 
 
 def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False) -> str:
-    """The full id for a full id, or a prefix or suffix (from 4 hex digits on) that only one fact in reach has.
+    """Resolve a full id, a unique prefix or suffix of at least 4 hex digits, or a fact number to a full id.
 
-    Raises Invalid for what cannot be an id, NotFound for no fact (or a forgotten one, unless `forgotten`), Conflict for
-    several. A fact may also be named by its number (`fact_numbers`).
+    Only accessible projects are searched. Raises Invalid for a malformed id, Conflict if several facts match, and
+    NotFound if none does. A forgotten fact matches only if `forgotten` is true.
     """
     digits = plain(fact_numbers.expand_number(tx, name.strip(), reach))
     if not _HEX.fullmatch(digits) or len(digits) < limits.ID_PREFIX_CHARS_MIN:
         raise Invalid(
             f"{name[:60]!r} is not an id",
-            f"give an id, or at least its last {limits.ID_PREFIX_CHARS_MIN} hex digits, as `cortex list` shows them",
+            f"pass an id, or at least its last {limits.ID_PREFIX_CHARS_MIN} hex digits, as shown by `cortex list`",
         )
     first, backward = dashed(digits), digits[::-1]
     within, bindings = reach.condition("name")
     inside = f"WHERE project_id IN (SELECT id FROM project WHERE {within})" if reach.limited else ""
-    found: list[Any] = tx.execute(
+    rows: list[Any] = tx.execute(
         f"SELECT id, erased_at FROM ({_WHOLE if len(digits) == _ID_DIGITS else _PARTS})"
         f" {inside} ORDER BY erased_at IS NOT NULL, id LIMIT 4",
         {**bindings, "first": first, "past": f"{first}g", "tail": backward, "past_tail": f"{backward}g",
          "ending": f"*{digits}"},
     ).fetchall()  # fmt: skip
-    held = [row[0] for row in found if forgotten or row[1] is None]
-    if len(held) > 1:
+    matches = [row[0] for row in rows if forgotten or row[1] is None]
+    if len(matches) > 1:
         raise Conflict(
-            f"{name!r} fits {len(held)} facts or more, among them {' and '.join(held[:2])}", "give more digits"
+            f"ambiguous id {name!r}: it matches at least {len(matches)} facts, including {' and '.join(matches[:2])}",
+            "pass more digits",
         )
-    if held:
-        return str(held[0])
-    if found:
-        raise NotFound(f"fact {found[0][0]} was forgotten at {found[0][1]}", "nothing of it is left to read")
-    raise NotFound(f"there is no fact {name}", "`cortex list` and `cortex search` show ids")
+    if matches:
+        return str(matches[0])
+    if rows:
+        raise NotFound(f"fact {rows[0][0]} was forgotten at {rows[0][1]}", "its content is permanently erased")
+    raise NotFound(f"no such fact: {name}", "`cortex list` and `cortex search` show ids")
 
 
 def current(tx: Tx, fact_id: str, known_at: str | None = None) -> Fact:
-    """A fact as believed at `known_at`, or its newest revision (retracted or not) when that is None."""
+    """Return the revision that was current at `known_at`. For None, return the newest, even if retracted."""
     clause, bindings = ("1", {}) if known_at is None else TimeView(None, known_at).known("r")
     row = tx.execute(
         f"SELECT {COLUMNS} {FROM} WHERE r.fact_id = :id AND {clause} ORDER BY r.number DESC LIMIT 1",
         {**bindings, "id": fact_id},
     ).fetchone()
     if row is None:
-        raise NotFound(f"fact {fact_id} was not believed at {known_at}", "`cortex history` shows when it was")
+        raise NotFound(f"fact {fact_id} had no current revision at {known_at}", "`cortex history` lists its revisions")
     return fact_of_row(row)
 
 
 def history(tx: Tx, fact_id: str) -> list[Fact]:
-    """Every revision of a fact, oldest first, each with the agent who recorded it."""
+    """Return every revision of a fact, oldest first, each with the agent that recorded it."""
     recorded = COLUMNS.replace(_AUTHOR, "r.actor")
     rows = tx.execute(f"SELECT {recorded} {FROM} WHERE r.fact_id = ? ORDER BY r.number", (fact_id,))
     return [fact_of_row(row) for row in rows]
 
 
 def facts_keyed_below(tx: Tx, project: str, prefix: str, view: TimeView) -> list[Fact]:
-    """The facts of a project whose key begins with `prefix`, in the order of their keys."""
+    """Return a project's facts whose key starts with `prefix`, sorted by key."""
     visible, bindings = view.condition()
     rows = tx.execute(
         f"SELECT {COLUMNS} {FROM} WHERE r.project_id = (SELECT id FROM project WHERE name = :project)"
@@ -197,11 +198,11 @@ def facts_keyed_below(tx: Tx, project: str, prefix: str, view: TimeView) -> list
 
 
 class Filters(msgspec.Struct, frozen=True, kw_only=True):
-    """What narrows lists and searches. `projects` None means all that are in `reach`.
+    """Filters for lists and searches. If `projects` is None, all projects in `reach` are included.
 
-    `vouched` leaves out what a briefing shows apart, `hide_false` what a person resolved as false,
-    `without_documents` the unrevised sections that were imported from these documents. `agent` is the author in any
-    case; without an `@` it also matches that agent on every machine.
+    `vouched` excludes facts that a briefing sets apart, `hide_false` facts that a person resolved as false, and
+    `without_documents` the unrevised sections imported from those documents. `agent` matches the author, ignoring case.
+    Without an `@` it matches that agent on every machine.
     """
 
     projects: tuple[str, ...] | None
@@ -223,32 +224,32 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     stale: Staleness | None = None
 
     def dated(self, since: str | None, until: str | None) -> "Filters":
-        """These filters for facts whose `valid_from` is in a range, both ends included."""
+        """Return these filters, limited to facts whose `valid_from` is in an inclusive range."""
         return msgspec.structs.replace(self, since=since and str(since), until=until and str(until))
 
     def without_false(self, known_at: str | None = None) -> "Filters":
-        """These filters for search and recall. Asked what was believed at `known_at`, those show false facts too."""
+        """Return these filters with false facts hidden. Queries of the past (`known_at`) still show them."""
         return msgspec.structs.replace(self, hide_false=known_at is None)
 
     def condition(self) -> tuple[str, dict[str, Any]]:
-        """SQL over `r` and `p`, and its bindings. A fact has all of `tags` and one of `types`."""
+        """Return an SQL condition on `r` and `p`, and its bindings. A fact needs all `tags` and one of the `types`."""
         parts = [*kept_sessions.CONDITIONS[self.sessions]]
         bindings: dict[str, Any] = {}
         if self.projects is not None:
-            parts.append(f"p.name IN ({_named('project', self.projects, bindings)})")
+            parts.append(f"p.name IN ({_bind_placeholders('project', self.projects, bindings)})")
         if self.reach.limited:
             within, patterns = self.reach.condition("p.name")
             parts.append(within)
             bindings |= patterns
         if self.types:
-            parts.append(f"r.type IN ({_named('type', self.types, bindings)})")
-        names = _names("tag", self.tags, bindings)
+            parts.append(f"r.type IN ({_bind_placeholders('type', self.types, bindings)})")
+        names = _bind_values("tag", self.tags, bindings)
         parts += [f"EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :{name})" for name in names]
         if self.verdicts:
-            parts.append(f"{_VERDICT} IN ({_named('verdict', self.verdicts, bindings)})")
+            parts.append(f"{_VERDICT} IN ({_bind_placeholders('verdict', self.verdicts, bindings)})")
         if self.pinned:
             parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
-        parts += [*self._exclusions(bindings), *([self.stale.condition(bindings)] if self.stale else [])]
+        parts += [*self._build_exclusions(bindings), *([self.stale.condition(bindings)] if self.stale else [])]
         tests = {"key": "r.key =", "thread": "r.thread =", "since": "r.valid_from >=", "until": "r.valid_from <="}
         for name, test in tests.items():
             if (wanted := getattr(self, name)) is not None:
@@ -256,7 +257,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
                 bindings[f"only_{name}"] = wanted
         return " AND ".join(parts) or "1", bindings
 
-    def _exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
+    def _build_exclusions(self, bindings: dict[str, Any]) -> Iterator[str]:
         if self.agent is not None:
             bindings["only_agent"] = self.agent
             yield _BY_AGENT
@@ -268,35 +269,35 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
             bindings["without_tag"] = self.without_tag
             yield "NOT EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value = :without_tag)"
         if self.without_documents:
-            names = _named("document", self.without_documents, bindings)
+            names = _bind_placeholders("document", self.without_documents, bindings)
             yield f"(r.key IS NULL OR r.number > 1 OR substr(r.key, 1, instr(r.key, '#') - 1) NOT IN ({names}))"
 
 
-def _names(stem: str, values: Iterable[str], bindings: dict[str, Any]) -> list[str]:
-    given = {f"{stem}_{number}": entry for number, entry in enumerate(values)}
-    bindings.update(given)
-    return list(given)
+def _bind_values(stem: str, values: Iterable[str], bindings: dict[str, Any]) -> list[str]:
+    params = {f"{stem}_{number}": entry for number, entry in enumerate(values)}
+    bindings.update(params)
+    return list(params)
 
 
-def _named(stem: str, values: Iterable[str], bindings: dict[str, Any]) -> str:
-    return ", ".join(f":{name}" for name in _names(stem, values, bindings))
+def _bind_placeholders(stem: str, values: Iterable[str], bindings: dict[str, Any]) -> str:
+    return ", ".join(f":{name}" for name in _bind_values(stem, values, bindings))
 
 
 def ranked_facts(
     tx: Tx, filters: Filters, view: TimeView, *, ranks: Mapping[str, int], other: int, limit: int, chars: int
 ) -> list[Fact]:
-    """Facts by the rank of their type, then the last changed first, each text cut to its first `chars` characters.
+    """Return facts ordered by the rank of their type, then most recently changed, truncated to `chars`.
 
-    `ranks` has the rank of each type that has one, `other` that of all the rest.
+    `ranks` maps types to ranks, and `other` is the rank of all other types.
     """
     by_rank: dict[int, list[tuple[int, str]]] = defaultdict(list)
     for place, kind in list_types(tx, filters):
         by_rank[ranks.get(kind, other)].append((place, kind))
     chosen: list[int] = []
     for rank in sorted(by_rank):
-        # The index has the facts of one type and project in their order: what is not shown is not read.
-        found = (row for place, kind in by_rank[rank] for row in _latest(tx, filters, view, place, kind, limit))
-        chosen += [row_id for _, row_id in heapq.nlargest(limit - len(chosen), found)]
+        # The index is ordered within each project and type, so only the needed rows are read.
+        rows = (row for place, kind in by_rank[rank] for row in _list_latest(tx, filters, view, place, kind, limit))
+        chosen += [row_id for _, row_id in heapq.nlargest(limit - len(chosen), rows)]
         if len(chosen) == limit:
             break
     read = f"SELECT {columns(chars)} {FROM} WHERE r.id = ?"
@@ -304,9 +305,9 @@ def ranked_facts(
 
 
 def list_types(tx: Tx, filters: Filters) -> list[tuple[int, str]]:
-    """The projects that are looked in by number, each with every type that facts have or had there."""
+    """Return a (project id, type) pair for every fact type that the filtered projects have or had."""
     within, bindings = Filters(projects=filters.projects, reach=filters.reach).condition()
-    # One step in the index for each type, however many facts there are.
+    # This takes one index seek per type, however many facts there are.
     rows: Any = tx.execute(
         "WITH RECURSIVE held (place, kind) AS ("
         "SELECT p.id, (SELECT min(r.type) FROM revision AS r WHERE r.project_id = p.id)"
@@ -318,9 +319,9 @@ def list_types(tx: Tx, filters: Filters) -> list[tuple[int, str]]:
     return [(place, kind) for place, kind in rows if not filters.types or kind in filters.types]
 
 
-def _latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str, limit: int) -> list[Any]:
-    """Sort key and row number of the last changed facts of one type in one project."""
-    narrow, given = msgspec.structs.replace(filters, projects=None, reach=EVERYWHERE).condition()
+def _list_latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str, limit: int) -> list[Any]:
+    """Return the sort key and row id of the most recently changed facts of one type in one project."""
+    narrow, params = msgspec.structs.replace(filters, projects=None, reach=EVERYWHERE).condition()
     visible, bindings = view.condition()
     within, named = "r.project_id = :place AND r.type = :kind", {"place": place, "kind": kind}
     source, order = "FROM revision AS r", "r.id"
@@ -328,29 +329,31 @@ def _latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str, lim
         source, order = change_order.choose_source(tx, within, named), "r.rev"
     return tx.execute(
         f"SELECT {order}, r.id {source} WHERE {within} AND {narrow} AND {visible} ORDER BY {order} DESC LIMIT :limit",
-        {**given, **bindings, **named, "limit": limit},
+        {**params, **bindings, **named, "limit": limit},
     ).fetchall()
 
 
 def all_facts(tx: Tx, filters: Filters, view: TimeView) -> Iterator[Fact]:
-    """All facts, the first changed first, one at a time."""
-    narrow, given = filters.condition()
+    """Yield all matching facts, least recently changed first."""
+    narrow, params = filters.condition()
     visible, bindings = view.condition()
     source, order = (change_order.BY_REV, "r.rev") if change_order.is_merged(tx) else (FROM, "r.id")
-    rows = tx.execute(f"SELECT {COLUMNS} {source} WHERE {narrow} AND {visible} ORDER BY {order}", {**given, **bindings})
+    rows = tx.execute(
+        f"SELECT {COLUMNS} {source} WHERE {narrow} AND {visible} ORDER BY {order}", {**params, **bindings}
+    )
     return (fact_of_row(row) for row in rows)
 
 
 def count(tx: Tx, filters: Filters) -> int:
-    """How many facts are believed, whenever they are true."""
-    narrow, given = filters.condition()
-    return integer(tx, f"SELECT count(*) {FROM} WHERE {narrow} AND r.retired_at IS NULL", given)
+    """Count the current facts that match, whatever their valid time."""
+    narrow, params = filters.condition()
+    return integer(tx, f"SELECT count(*) {FROM} WHERE {narrow} AND r.retired_at IS NULL", params)
 
 
 class Revision(msgspec.Struct, frozen=True):
-    """A fact as one of its revisions has it, the row, whether it is true in a view, and whether anybody voted on it.
+    """A revision with its row id and flags.
 
-    `apart` says whether a briefing would set it apart.
+    `holds`: it is visible in the time view. `voted`: it has votes. `apart`: a briefing would set it apart.
     """
 
     row_id: int
@@ -361,13 +364,13 @@ class Revision(msgspec.Struct, frozen=True):
 
 
 def revisions(tx: Tx, filters: Filters, view: TimeView, *, before: int, limit: int) -> Iterator[Revision]:
-    """What is or was believed, whenever it is true, the last changed first: one at a time, below the row `before`."""
-    narrow, given = filters.condition()
+    """Yield current and retired revisions below the row `before`, newest first."""
+    narrow, params = filters.condition()
     visible, bindings = view.condition()
     rows = tx.execute(
         f"SELECT r.id, {visible}, {APART}, {COLUMNS} {FROM}"
         f" WHERE {narrow} AND r.id < :before ORDER BY r.id DESC LIMIT :limit",
-        {**given, **bindings, "before": before, "limit": limit},
+        {**params, **bindings, "before": before, "limit": limit},
     )
     return (
         Revision(row[0], fact_of_row(row[3:]), holds=bool(row[1]), voted=row[-1] is not None, apart=bool(row[2]))
@@ -375,21 +378,20 @@ def revisions(tx: Tx, filters: Filters, view: TimeView, *, before: int, limit: i
     )
 
 
-def row_of(tx: Tx, of: Fact) -> int:
-    """The row of a revision."""
-    return integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (of.id, of.revision))
+def row_of(tx: Tx, fact: Fact) -> int:
+    return integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
 
 
-def find_neighbours(tx: Tx, of: Fact, view: TimeView, reach: int) -> list[Fact]:
-    """The turns up to `reach` before and after a fact in its thread, in order, the fact itself left out."""
-    if of.thread is None or of.seq is None or reach == 0:
+def find_neighbours(tx: Tx, fact: Fact, view: TimeView, distance: int) -> list[Fact]:
+    """Return the turns up to `distance` positions before and after a fact in its thread, in order."""
+    if fact.thread is None or fact.seq is None or distance == 0:
         return []
     visible, bindings = view.condition()
     if view.known_at is None:
         visible += f" AND {_NOT_FALSE}"
     wanted: Mapping[str, Any] = {
-        **bindings, "project": of.project, "thread": of.thread, "id": of.id, "low": of.seq - reach,
-        "high": of.seq + reach,
+        **bindings, "project": fact.project, "thread": fact.thread, "id": fact.id, "low": fact.seq - distance,
+        "high": fact.seq + distance,
     }  # fmt: skip
     rows = tx.execute(
         f"SELECT {COLUMNS} {FROM} WHERE p.name = :project AND r.thread = :thread AND r.seq BETWEEN :low AND :high"

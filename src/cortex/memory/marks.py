@@ -1,12 +1,13 @@
-"""Marks: a user's decisions about a fact, such as a pin, that leave the fact itself as it is.
+"""Marks, which record a user's decision about a fact, such as a pin, without changing the fact.
 
-A revision would give the fact a new author and reset its votes. So a mark is a ledger entry and nothing else. It has
-the kind `import`, which every version syncs and verifies without touching a fact.
+A revision would give the fact a new author and reset its votes, so a mark is only a ledger entry. Its kind is `import`,
+which every version syncs and verifies without touching a fact.
 
-- Its subject is the fact's id with the first eight digits replaced by the kind of mark. The index on subjects, which
-  every schema has, therefore finds one fact's marks and all marks of a kind.
-- Its digest is the fact's id, a counter and a value. The greatest digest holds, so all nodes agree without a clock.
-- Marks by an agent that nobody vouches for do not count.
+The entry's subject is the fact's id with the first eight digits replaced by the kind of mark. The index on subjects,
+which every schema has, can therefore find one fact's marks and all marks of a kind.
+
+The entry's digest holds the fact's id, a counter and a value. The greatest digest wins, so all nodes agree without a
+clock. Marks by unvouched agents are ignored.
 """
 
 from typing import TYPE_CHECKING
@@ -23,32 +24,31 @@ if TYPE_CHECKING:
 
 _COUNTER = slice(16, 24)
 _COUNTER_MAX = 2**64 - 1
-# Whether an entry (aliased `m`) is a mark that counts.
+# True if an entry aliased `m` is a mark by a vouched agent.
 COUNTS = f"m.kind = '{ENTRY_KIND}' AND NOT {unvouched_sql('m.actor')}"
 
 
 def is_mark(kind: str, subject: str | None) -> bool:
-    """Whether a ledger entry is a mark."""
     return kind == ENTRY_KIND and str(subject).startswith(PREFIX)
 
 
 def read_fact_id(digest: bytes) -> str:
-    """The id of the fact that a mark with this digest is about."""
+    """Return the id of the fact that a mark's digest refers to."""
     return dashed(digest[:16].hex())
 
 
 def may_mark(tx: Tx, actor: str) -> bool:
-    """Whether the marks of an agent count."""
+    """Check whether an agent is vouched for, so that its marks count."""
     return not value(tx, f"SELECT {unvouched_sql(':actor')}", {"actor": actor})
 
 
 def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, state: int) -> None:
-    """Give a fact's mark a new value. 0 removes the mark."""
+    """Set the value of a fact's mark. 0 removes the mark."""
     write_subject(tx, log, mark + fact_id[8:], fact_id, project, state)
 
 
 def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, project: str, state: int) -> None:
-    """As `write_mark`, for a kind of mark that has several subjects for each fact."""
+    """Write a mark under an explicit subject, for kinds of marks that have several subjects per fact."""
     last = value(tx, "SELECT max(digest) FROM transactions WHERE subject = ?", (subject,))
     # Entries of the same transaction are not in the table yet.
     digests = [last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)]
@@ -60,14 +60,14 @@ def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, projec
 
 
 def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
-    """The value of a fact's mark, including changes of the current transaction; 0 without one."""
+    """Return the value of a fact's mark, including changes in the current transaction, or 0 if it has none."""
     subject = mark + fact_id[8:]
     last = value(tx, f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ? AND {COUNTS}", (subject,))
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])
 
 
 def is_marked_sql(mark: str) -> str:
-    """SQL: whether the fact of a revision (aliased `r`) has a mark. Without any such mark, no row pays for it."""
+    """Return SQL that tests whether a revision aliased `r` has this mark. It is free if no fact has one."""
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = '{mark}' || substr(r.fact_id, 9)"
     return (
         f"iif(EXISTS (SELECT 1 FROM transactions AS m WHERE {mark_entries.is_of_kind_sql(mark)}),"
@@ -76,5 +76,5 @@ def is_marked_sql(mark: str) -> str:
 
 
 def select_marked_sql(mark: str) -> str:
-    """SQL: a query for the ids of the facts that have a mark. It reads only the marks."""
+    """Return a query for the ids of the facts that have this mark. It reads only the marks."""
     return mark_entries.select_marked_sql(mark, COUNTS)

@@ -1,4 +1,4 @@
-"""The shapes of facts: what comes in, what goes out, what a command carries."""
+"""The data types of facts, as used in requests, responses and commands."""
 
 from collections.abc import Callable
 from operator import attrgetter
@@ -10,7 +10,7 @@ from cortex.base.anchors import Anchor
 from cortex.ledger.fact_fields import FACT_FIELDS, fields_with
 from cortex.votes.tally import Verdict
 
-# How many other facts the answer to a store names.
+# The number of similar facts that the response to a store request lists.
 NEAREST_MAX = 3
 
 Confidence = Literal["stated", "inferred"]
@@ -19,9 +19,9 @@ Data = TypeVar("Data")
 
 
 class FactFields(Struct, Generic[Tags, Data], frozen=True, kw_only=True):
-    """What a fact says (the FACT_FIELDS), in the order in which answers have it. Times are RFC 3339 in UTC.
+    """The FACT_FIELDS of a fact, in the order used in responses. Times are RFC 3339 in UTC.
 
-    `tags` and `meta` are a list and an object for whoever reads them, JSON text in the database.
+    `tags` and `meta` are a list and an object in responses, and JSON text in the database.
     """
 
     id: str
@@ -39,16 +39,16 @@ class FactFields(Struct, Generic[Tags, Data], frozen=True, kw_only=True):
     valid_until: str | None
 
 
-# What a fact or a request says, as a row of the FACT_FIELDS.
+# Returns the FACT_FIELDS of a fact or request as a tuple.
 said_by = attrgetter(*FACT_FIELDS)
-# What views show by its name, where a fact has it. The rest has a place of its own there, as `type` has.
+# The fields that views show as a name and a value if set. Others, such as `type`, have their own place in the layout.
 NAMED_FIELDS = tuple(name for name in fields_with("line", "number") if name != "type")
 
 
 class Objection(Struct, frozen=True, kw_only=True):
-    """The weightiest vote against a fact that gives a reason; a long reason is cut. `others` vote against it too.
+    """The highest-weighted vote against a fact that has a reason. A long reason is truncated.
 
-    `vouched` is false for an agent whose own facts a briefing sets apart.
+    `others` counts the other votes against it. `vouched` is false if the agent is unvouched.
     """
 
     agent: str
@@ -57,36 +57,34 @@ class Objection(Struct, frozen=True, kw_only=True):
     vouched: bool = True
 
     def name_voters(self, agent: str) -> str:
-        """Who objects, given the agent's name as it is to be written."""
+        """Describe the objecting voters. `agent` is the agent's name, already formatted for display."""
         return agent + ("" if self.vouched else " (unvouched)") + (f" and {self.others} more" if self.others else "")
 
 
 class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
-    """One fact as it is believed in one of its revisions. Times are RFC 3339 in UTC."""
+    """One revision of a fact. Times are RFC 3339 in UTC."""
 
     recorded_at: str
     retired_at: str | None
     revision: int
     actor: str
-    verdict: Annotated[Verdict, Meta(description="What the votes on this revision come to.")] = "none"
-    resolved: Annotated[bool, Meta(description="Whether a person settled the verdict.")] = False
-    consensus_score: Annotated[float, Meta(description="From 0 to 2; 1 is neutral, also without votes.")] = 1.0
+    verdict: Annotated[Verdict, Meta(description="Result of the votes on this revision.")] = "none"
+    resolved: Annotated[bool, Meta(description="Whether a person decided the verdict.")] = False
+    consensus_score: Annotated[float, Meta(description="From 0 to 2; 1 is neutral or no votes.")] = 1.0
     objection: Objection | None = None
     anchors: list[Anchor] = []
     pinned: Annotated[bool, Meta(description="Whether it comes first in briefings.")] = False
 
 
 def is_resolved_false(fact: Fact) -> bool:
-    """Whether a person settled that a fact is false."""
+    """Check whether a person resolved the fact as false."""
     return fact.resolved and fact.verdict == "disputed"
 
 
 SimilarTo = Annotated[
-    list[str], Meta(description="Ids of facts in mostly the same words; compare before relying on either.")
+    list[str], Meta(description="Ids of facts with nearly the same words; compare before relying on either.")
 ]
-Contradicts = Annotated[
-    list[str], Meta(description="Ids of facts that say something else of the same slot for the same time.")
-]
+Contradicts = Annotated[list[str], Meta(description="Ids of facts with a different value for the same key and time.")]
 
 
 LATER_LABEL = "later, on the same subject"
@@ -95,20 +93,20 @@ Later = Annotated[
 ]
 
 SlotNow = Annotated[
-    str | None, Meta(description="Id of the fact whose value its slot has now; null without a slot, and for none.")
+    str | None, Meta(description="Id of the fact that is now the key's value; null if there is no key or value.")
 ]
 
 
 class ChangedFact(Fact, frozen=True, kw_only=True):
-    """A fact as it was just changed. Both of the slot are null too where many were stored at once."""
+    """A fact after a change. `slot_before` and `slot_now` are null in bulk stores."""
 
-    slot_before: Annotated[str | None, Meta(description="The same before this change.")] = None
+    slot_before: Annotated[str | None, Meta(description="Id of the fact that was the key's value before.")] = None
     slot_now: SlotNow = None
     notes: list[str] = []
 
 
 class ChainFact(Struct, frozen=True, kw_only=True):
-    """A fact that replaced another or was replaced, with the beginning of its text."""
+    """A fact that replaced another or was replaced, with a shortened text."""
 
     id: str
     project: str
@@ -118,19 +116,19 @@ class ChainFact(Struct, frozen=True, kw_only=True):
     retracted: bool = False
 
 
-Replaced = Annotated[list[ChainFact], Meta(description="The older facts that it replaced, the most recent first.")]
-ReplacedBy = Annotated[list[ChainFact], Meta(description="The fact that replaced it, and those that followed.")]
+Replaced = Annotated[list[ChainFact], Meta(description="Older facts that this one replaced, most recent first.")]
+ReplacedBy = Annotated[list[ChainFact], Meta(description="The fact that replaced this one, and its successors.")]
 
 
 class WrittenFact(ChangedFact, frozen=True, kw_only=True):
-    """A fact as it was just stored or revised."""
+    """A fact that was just stored or revised."""
 
-    personal: Annotated[list[str], Meta(description="Personal data in what was given, by kind and place.")] = []
-    replaced: Annotated[list[ChainFact], Meta(description="The facts that the request's `replaces` ended.")] = []
+    personal: Annotated[list[str], Meta(description="Personal data found in the input, by kind and position.")] = []
+    replaced: Annotated[list[ChainFact], Meta(description="Facts ended by the request's `replaces`.")] = []
 
 
 class NearbyFact(Struct, frozen=True, kw_only=True):
-    """Another fact that the answer to a store names, with its text; a long text is cut."""
+    """A related fact in the response to a store request. A long text is truncated."""
 
     id: str
     project: str
@@ -138,30 +136,28 @@ class NearbyFact(Struct, frozen=True, kw_only=True):
 
 
 ComparedBy = Literal["meaning", "words"]
-# The beginning of the note on a store that counted as a vote.
+# The start of the note that is added if storing a fact counted as a vote.
 CONFIRMS_NOTE = "Your store confirms"
 
 
 class StoredFact(WrittenFact, frozen=True, kw_only=True):
-    """A fact that was to be stored; `duplicate` says that it was there already and was not stored again."""
+    """The result of storing a fact. If `duplicate` is true, the fact already existed and was not stored again."""
 
     duplicate: bool
-    new_project: Annotated[bool, Meta(description="Whether its project was not there before.")] = False
+    new_project: Annotated[bool, Meta(description="Whether this created the project.")] = False
     similar_to: SimilarTo = []
     contradicts: Contradicts = []
-    replaces: Annotated[NearbyFact | None, Meta(description="The value that its slot had until now.")] = None
+    replaces: Annotated[NearbyFact | None, Meta(description="The previous value of the fact's key.")] = None
     nearest: Annotated[list[NearbyFact], Meta(description="Facts that it may repeat or contradict.")] = []
-    compared_by: Annotated[
-        ComparedBy | None, Meta(description="How `nearest` was searched for; null where it was not.")
-    ] = None
+    compared_by: Annotated[ComparedBy | None, Meta(description="How `nearest` was found; null if not searched.")] = None
 
 
 class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
-    """The content of a revision with everything settled: what `apply` writes.
+    """The final content of a revision, which `apply` writes.
 
-    `dated` says whether the caller gave `valid_from`; if not, a duplicate is looked for among what is true now.
-    `personal` is told in the answer and not written. `replaces` has the ids of the facts to end. `pinned` is set by an
-    import.
+    `dated` is true if the caller passed `valid_from`. Otherwise duplicates are looked for among the facts that are
+    valid now. `personal` is reported in the response but not stored. `replaces` holds the ids of the facts to end.
+    `pinned` is set by imports.
     """
 
     salt: bytes
@@ -172,7 +168,7 @@ class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
 
 
 class SlotValue(Struct, frozen=True, kw_only=True):
-    """One value of a slot and the time in which it holds; `until` is null while nothing ends it."""
+    """One value of a fact key and the time in which it is valid. `until` is null if it has no end."""
 
     id: str
     content: str
@@ -182,10 +178,10 @@ class SlotValue(Struct, frozen=True, kw_only=True):
 
 
 class ForgetReceipt(Struct, frozen=True, kw_only=True):
-    """What forgetting came to.
+    """The result of forgetting a fact.
 
-    `state` is `erased` once text, salt and index rows are gone from the database, and `scrubbed` once they are gone
-    from the raw files too (write-ahead log emptied). `residue` counts samples of the text still found in the raw files.
+    `state` is `erased` once text, salt and index rows are deleted from the database, and `scrubbed` once they are also
+    gone from the raw files and the write-ahead log. `residue` counts samples of the text still found in the raw files.
     """
 
     id: str
@@ -194,31 +190,31 @@ class ForgetReceipt(Struct, frozen=True, kw_only=True):
     revisions: int
     entry: int
     residue: int
-    note: Annotated[str, Meta(description="What remains to be done by people, such as old backups.")]
+    note: Annotated[str, Meta(description="Manual steps that remain, such as deleting old backups.")]
     confirmed: Annotated[list[str], Meta(description="Other nodes that have erased it too.")] = []
     unconfirmed: Annotated[list[str], Meta(description="Nodes that erase it when they next sync.")] = []
 
 
-# Its former name, by which programs import it.
+# The class's former name, which programs still import.
 Receipt = ForgetReceipt
 
 
-def slot_notes(fact: Fact, before: str | None, now: str | None, named: Callable[[str], str]) -> list[str]:
-    """Whose place a fact took in its slot, who has that instead, or who has it again; ids as `named` writes them."""
+def slot_notes(fact: Fact, before: str | None, now: str | None, format_id: Callable[[str], str]) -> list[str]:
+    """Return notes on how a change affected the value of the fact's key. `format_id` formats the ids."""
     if now is None or (now == fact.id and before in {None, now}):
         return []
     if now == fact.id:
-        return [f"takes the place of {named(str(before))} in its slot"]
+        return [f"replaces {format_id(str(before))} as the value of its key"]
     if fact.retired_at is None:
-        return [f"not the value of its slot: that is {named(now)}"]
-    again = f"its slot has the value of {named(now)} again: retract that too if it is wrong"
-    return [again] if before == fact.id else []
+        return [f"not the current value of its key, which is {format_id(now)}"]
+    note = f"its key is back to the value of {format_id(now)}: retract that too if it is wrong"
+    return [note] if before == fact.id else []
 
 
 def written_fact(
     fact: Fact, personal: tuple[str, ...], *, slot_before: str | None, slot_now: str | None
 ) -> WrittenFact:
-    """The answer to a revision."""
+    """Build the response to a revise request."""
     return WrittenFact(**structs.asdict(fact), personal=list(personal), slot_before=slot_before, slot_now=slot_now)
 
 
@@ -233,7 +229,7 @@ def stored_fact(
     slot_before: str | None,
     slot_now: str | None,
 ) -> StoredFact:
-    """The answer to a store."""
+    """Build the response to a store request."""
     return StoredFact(
         **structs.asdict(fact),
         duplicate=duplicate,

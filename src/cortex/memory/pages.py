@@ -1,4 +1,4 @@
-"""Reading a list of facts page by page, from a snapshot that later changes do not disturb."""
+"""Pagination of facts over a snapshot, so that later changes do not shift the pages."""
 
 from collections.abc import Callable
 from typing import Annotated, Any
@@ -11,15 +11,15 @@ from cortex.memory import change_order, lookup
 from cortex.memory.model import Fact
 from cortex.memory.time_view import LogSizes, TimeView
 
-# How many logs a cursor names, and by how many characters of their origins.
+# The number of logs that a cursor lists, and the number of characters by which it identifies their origins.
 NAMED_LOGS_MAX = 8
 _NAME_CHARS = 8
 
 
 class Snapshot(Struct, frozen=True, array_like=True):
-    """Where the logs of a merged file ended, in a form that is short and means the same on every node.
+    """The end positions of a merged database's logs, in a compact form that is valid on every node.
 
-    `sizes` has the logs that were written last. All others had ended by `horizon`.
+    `sizes` covers the most recently written logs. No other log has entries after `horizon`.
     """
 
     sizes: Annotated[dict[str, Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)]], Meta(max_length=NAMED_LOGS_MAX)]
@@ -27,7 +27,7 @@ class Snapshot(Struct, frozen=True, array_like=True):
 
 
 def take_snapshot(tx: Tx) -> Snapshot:
-    """Where the logs end now."""
+    """Return the current end positions of the logs."""
     rows: list[Any] = tx.execute(
         "SELECT origin, size, ts FROM ledger_log WHERE size > 1 ORDER BY ts DESC, origin LIMIT ?", (NAMED_LOGS_MAX + 1,)
     ).fetchall()
@@ -36,7 +36,7 @@ def take_snapshot(tx: Tx) -> Snapshot:
 
 
 def resolve_snapshot(tx: Tx, snapshot: Snapshot) -> LogSizes:
-    """A snapshot in this file's numbers for the logs."""
+    """Translate a snapshot to this database's log ids."""
     rows: Any = tx.execute("SELECT id, substr(origin, ?) FROM ledger_log", (-_NAME_CHARS,))
     return LogSizes(
         tuple((log, snapshot.sizes[name]) for log, name in rows if name in snapshot.sizes), snapshot.horizon
@@ -52,12 +52,12 @@ def read_page(
     limit: int,
     accepts: Callable[[Fact], bool] | None = None,
 ) -> tuple[list[tuple[int | str, Fact]], bool]:
-    """Facts, the last changed first, with their positions: those below `before` when that is given.
+    """Return a page of (position, fact) pairs below `before`, newest first, and whether there are more.
 
-    A position is a row number, or in a merged file a `rev`. At most `limit` facts, and no more once they come to
-    PAGE_BYTES_MAX. Also says whether there are more. `accepts` is a further filter that SQL cannot express.
+    A position is a row id, or a `rev` in a merged database. The page ends at `limit` facts or PAGE_BYTES_MAX. `accepts`
+    is an extra filter that SQL cannot express.
     """
-    narrow, given = filters.condition()
+    narrow, params = filters.condition()
     visible, bindings = view.condition()
     source, position = lookup.FROM, "r.id"
     if change_order.is_merged(tx) if before is None else isinstance(before, str):
@@ -67,16 +67,16 @@ def read_page(
     rows: Any = tx.execute(
         f"SELECT {position}, {lookup.COLUMNS} {source} WHERE {narrow} AND {visible} {below}"
         f" ORDER BY {position} DESC LIMIT :limit",
-        {**given, **bindings, "before": before, "limit": -1 if accepts else limit + 1},
+        {**params, **bindings, "before": before, "limit": -1 if accepts else limit + 1},
     )
-    found: list[tuple[int | str, Fact]] = []
+    page: list[tuple[int | str, Fact]] = []
     size = 0
     for row in rows:
         fact = lookup.fact_of_row(row[1:])
         if accepts is not None and not accepts(fact):
             continue
-        if len(found) == limit or size >= limits.PAGE_BYTES_MAX:
-            return found, True
-        found.append((row[0], fact))
+        if len(page) == limit or size >= limits.PAGE_BYTES_MAX:
+            return page, True
+        page.append((row[0], fact))
         size += len(fact.content)
-    return found, False
+    return page, False

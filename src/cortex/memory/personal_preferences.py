@@ -1,7 +1,8 @@
-"""Recognises a lasting preference or trait of the person, which holds in every repository.
+"""Detection of a user's lasting preferences and traits, which apply in every repository.
 
-It goes by how the text opens, in English, German, Spanish, French, Russian, Chinese, Japanese and Korean. A fact about
-one repository that is shown in all of them does more harm than a preference that stays in one, so doubt means no.
+Detection relies on how the text starts, in English, German, Spanish, French, Russian, Chinese, Japanese and Korean.
+Doubtful cases are rejected, because showing one repository's fact everywhere does more harm than confining a preference
+to one repository.
 """
 
 import functools
@@ -12,7 +13,7 @@ _TEXT_CHARS_MAX = 300
 
 
 class _Language(NamedTuple):
-    """How a statement about the person opens, and the words that tie it to a project, a moment or an application."""
+    """Patterns for the start of a personal statement, and for words that tie it to a project, time or application."""
 
     first_words: tuple[str, ...]
     opening: str
@@ -90,14 +91,14 @@ _LANGUAGES = (
         r"\b[이그] |이것|그것|여기|우리|오늘|지금|이번|프로젝트|저장소|게시물",
     ),
 )
-# In any language: a question, several lines, a path or a source file, the number of a ticket.
+# Excluded in every language: questions, multi-line texts, paths, source files and ticket numbers.
 _EXCLUSIONS = r"[?？\n]|\w/[\w-]*[/.]\w|\b(?:src|tests?|docs|lib)/|\w\.(?:py|tsx?|go|rs|java|toml|ya?ml|json)\b|#\d"
 
 
 def is_about_person(text: str) -> bool:
-    """Whether a text states a lasting preference or trait of the person: "I prefer short answers".
+    """Check whether a text states a lasting preference or trait of the user, such as "I prefer short answers".
 
-    Not a rule of one repository, a statement about an application's users, or a turn of a dialogue ("Ana: I like tea").
+    Repository rules, statements about an application's users and dialogue turns ("Ana: I like tea") do not count.
     """
     if len(text) > _TEXT_CHARS_MAX:
         return False

@@ -12,7 +12,7 @@ from cortex.memory.model import Fact
 if TYPE_CHECKING:
     from cortex.ledger.chain import LogAppender
 
-# Whether a revision (aliased `r`) is the current one of a pinned fact.
+# True if a revision aliased `r` is the current revision of a pinned fact.
 IS_PINNED = f"(r.retired_at IS NULL AND {marks.is_marked_sql(PIN)})"
 # The ids of the pinned facts of all projects, including those that were ended, retracted or forgotten since.
 PINNED_IDS = marks.select_marked_sql(PIN)
@@ -25,18 +25,18 @@ _PREVIOUS_VALUE = (
 
 
 def list_pinned_rows(tx: Tx) -> list[int]:
-    """The rows of the current revisions of all pinned facts. Callers still filter by project, time and votes."""
+    """Return the row ids of the current revisions of all pinned facts. Callers filter by project, time and votes."""
     rows = tx.execute(f"SELECT id FROM revision WHERE fact_id IN ({PINNED_IDS}) AND retired_at IS NULL")
     return [row_id for (row_id,) in rows if isinstance(row_id, int)]
 
 
 def is_pinned(tx: Tx, log: "LogAppender", fact_id: str) -> bool:
-    """Whether a fact is pinned, counting the changes of the current transaction."""
+    """Check whether a fact is pinned, including changes in the current transaction."""
     return bool(marks.read_mark(tx, log, PIN, fact_id))
 
 
 def set_pinned(tx: Tx, log: "LogAppender", fact_id: str, project: str, *, pinned: bool) -> bool:
-    """Pin or unpin a fact. Returns whether that changed anything."""
+    """Pin or unpin a fact, and return whether that changed anything."""
     if is_pinned(tx, log, fact_id) == pinned:
         return False
     marks.write_mark(tx, log, PIN, fact_id, project, int(pinned))
@@ -44,13 +44,13 @@ def set_pinned(tx: Tx, log: "LogAppender", fact_id: str, project: str, *, pinned
 
 
 def add_pin(tx: Tx, log: "LogAppender", fact_id: str, project: str) -> None:
-    """Pin a fact as part of another change, unless the author's pins do not count."""
+    """Pin a fact as part of another change. Does nothing if the author is unvouched."""
     if marks.may_mark(tx, log.actor):
         set_pinned(tx, log, fact_id, project, pinned=True)
 
 
 def pass_pin(tx: Tx, log: "LogAppender", old_id: str, new_id: str, project: str) -> None:
-    """Pin a fact if the one that it replaces is pinned. The old one keeps its pin, in case it is brought back."""
+    """Pin a fact if the one that it replaces is pinned. The old fact keeps its pin, in case it is restored."""
     if is_pinned(tx, log, old_id):
         add_pin(tx, log, new_id, project)
 
@@ -62,7 +62,7 @@ def pass_pin_by_key(tx: Tx, log: "LogAppender", new_id: str, project: str) -> No
 
 
 def mark_for_export(fact: Fact) -> Fact:
-    """The fact with its pin in `meta`, where every version's import keeps it."""
+    """Return the fact with its pin recorded in `meta`, which the import of every version preserves."""
     if not fact.pinned and PIN_EXPORT_KEY not in (fact.meta or ()):
         return fact
     meta = {name: item for name, item in (fact.meta or {}).items() if name != PIN_EXPORT_KEY}

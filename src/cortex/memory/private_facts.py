@@ -1,4 +1,4 @@
-"""Which facts the private file keeps, and how they join the shared ones in a briefing."""
+"""The facts of the private database, and their merging with shared facts in a briefing."""
 
 from collections.abc import Collection
 from itertools import zip_longest
@@ -12,12 +12,12 @@ from cortex.settings.project_detection import USER
 
 
 def keeps_user(tx: Tx) -> bool:
-    """Whether this private file keeps the project `user`. If so, the shared `user` facts are other people's."""
+    """Check whether the project `user` is in this private database. Shared `user` facts are then other people's."""
     return value(tx, "SELECT 1 FROM hub_state WHERE name = 'keeps_user'") is not None
 
 
 def set_keeps_user(tx: Tx, *, keeps: bool) -> None:
-    """Record it in the private file itself, so that backups carry it."""
+    """Store the setting in the private database itself, so that backups include it."""
     tx.execute("DELETE FROM hub_state WHERE name = 'keeps_user'")
     if keeps:
         tx.execute("INSERT INTO hub_state VALUES ('keeps_user', '1')")
@@ -26,12 +26,12 @@ def set_keeps_user(tx: Tx, *, keeps: bool) -> None:
 def merge_facts(
     shared: list[Fact], private: list[Fact], *, apart: Collection[str], by_type: bool, wants_sessions: bool = False
 ) -> list[Fact]:
-    """Both lists in turns, each fact once. Pinned facts and preferences come first, those set `apart` last.
+    """Interleave both lists without duplicates. Pinned facts and preferences come first, and those in `apart` last.
 
-    Lessons and episodes follow the facts, unless the query `wants_sessions`: then each list keeps its order.
+    Lessons and episodes follow the other facts, unless `wants_sessions` is true.
     """
-    own = {fact.id for fact in private}
-    pairs = zip_longest(private, (fact for fact in shared if fact.id not in own))
+    private_ids = {fact.id for fact in private}
+    pairs = zip_longest(private, (fact for fact in shared if fact.id not in private_ids))
 
     def rank(fact: Fact) -> tuple[bool, tuple[bool, int, int]]:
         observed = 0 if wants_sessions else 2 if ranks.is_episode(fact) else int(ranks.is_unconfirmed(fact))
@@ -42,7 +42,7 @@ def merge_facts(
 
 
 def merge_hook_facts(shared: HookFacts, private: HookFacts, *, hides_user: bool, by_type: bool) -> HookFacts:
-    """The facts of both files for a hook."""
+    """Merge a hook's facts from the shared and private databases."""
     facts = [fact for fact in shared.facts if not (hides_user and fact.project == USER)]
     apart = [*shared.unvouched, *private.unvouched]
     if private.facts:

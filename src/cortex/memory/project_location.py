@@ -1,4 +1,4 @@
-"""Finding the memory of a folder whose project name has changed. Nothing here writes to the database."""
+"""Lookup of a folder's project after the project's name has changed. This module never writes to the database."""
 
 import os
 import time
@@ -18,15 +18,15 @@ from cortex.settings.known_folders import KnownFolder
 from cortex.settings.project_detection import Checkout
 
 LOCATION_BUSY_MS = 200
-# A system call for each of many concurrent requests would hand the interpreter to other threads each time.
+# Checks are rate-limited, because a system call in every request would release the GIL each time.
 RENAME_CHECK_SECONDS = 0.01
 
 
 class ProjectLocation(Struct, frozen=True):
-    """Where the memory of a folder is.
+    """The project that holds a folder's facts.
 
-    `name` is the project to use. With `rename_to` it is a former name, and the project should be renamed. `elsewhere`
-    lists projects that hold earlier facts of the folder and cannot safely follow it.
+    `name` is the project to use. If `rename_to` is set, `name` is a former name and the project should be renamed.
+    `elsewhere` lists projects that hold earlier facts of the folder but cannot safely be renamed.
     """
 
     name: str
@@ -35,14 +35,14 @@ class ProjectLocation(Struct, frozen=True):
 
     @property
     def notice(self) -> str | None:
-        """A line that says where the earlier facts are; None if none were left behind."""
+        """A line that says where the folder's earlier facts are, or None if none were left behind."""
         return known_folders.describe_former_names(self.name, self.elsewhere)
 
 
 def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> ProjectLocation:
-    """The project of a caller in `folder` that names none. Opens a connection of its own unless `tx` is given.
+    """Return the default project of a caller in `folder`. Opens its own connection unless `tx` is passed.
 
-    With the setting `url` the node is not asked, so `elsewhere` lists all former names.
+    With the setting `url`, the server is not queried, so `elsewhere` lists all former names.
     """
     checkout = known_folders.find_checkout(folder) if settings.project is None else None
     if checkout is None:
@@ -53,17 +53,17 @@ def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> Pr
     if tx is not None:
         return _locate(tx, settings, checkout)
     try:
-        with closing(connect(settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as own:
-            own.execute("BEGIN")
-            return _locate(own, settings, checkout)
+        with closing(connect(settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as connection:
+            connection.execute("BEGIN")
+            return _locate(connection, settings, checkout)
     except (CortexError, apsw.Error):
-        return ProjectLocation(checkout.project)  # the caller opens the file next, and reports what is wrong with it
+        return ProjectLocation(checkout.project)  # the caller opens the database next and reports the error
 
 
 class RenameWatcher:
-    """Tells a running process that another one has renamed the project of its folder.
+    """A detector that lets a running process notice when another process renames its folder's project.
 
-    The record of folders is rewritten after each such rename, so a check usually costs one `stat`.
+    The record of known folders is rewritten after each such rename, so a check usually costs one `stat`.
     """
 
     def __init__(self, settings: Settings, folder: Path) -> None:
@@ -74,7 +74,7 @@ class RenameWatcher:
         self._next_check = 0.0
 
     def follow(self, name: str) -> str:
-        """The present name of the project `name`."""
+        """Return the current name of the project `name`."""
         if (now := time.monotonic()) < self._next_check:
             return name
         self._next_check = now + RENAME_CHECK_SECONDS
@@ -86,7 +86,7 @@ class RenameWatcher:
         except (CortexError, apsw.Error):
             return name  # the next call tries again
         self._seen = stamp
-        # Another folder may have had this name earlier, and taken its project along.
+        # The rename may belong to another folder that had this name earlier.
         return present if present != name and present == default_project(self._settings, self._folder) else name
 
     def _read_stamp(self) -> tuple[int, int, int] | None:
@@ -107,43 +107,43 @@ def _locate(tx: Tx, settings: Settings, checkout: Checkout) -> ProjectLocation:
     abandoned = tuple(old for old in former if not _is_name_of_a_folder(settings, old))
     if not is_empty:
         return ProjectLocation(name, elsewhere=abandoned)
-    if len(former) == len(abandoned) == 1 and _may_follow(tx, checkout, entry, former[0]):
+    if len(former) == len(abandoned) == 1 and _can_rename_safely(tx, checkout, entry, former[0]):
         return ProjectLocation(former[0], rename_to=name)
     return ProjectLocation(name, elsewhere=former or projects.keep_with_facts(tx, _guess_names(tx, settings, checkout)))
 
 
 def _is_name_of_a_folder(settings: Settings, name: str) -> bool:
-    """Whether another known folder, such as a second clone, still has this project name."""
+    """Check whether another known folder, such as a second clone, still has this project name."""
     paths = (entry.path for entry in known_folders.list_folders(settings) if entry.project == name)
     return any(os.path.lexists(path) and default_project(settings, path) == name for path in paths)
 
 
-def _may_follow(tx: Tx, checkout: Checkout, entry: KnownFolder, old: str) -> bool:
-    if not entry.identity.created_ns or _changes_access(tx, old, checkout.project):
+def _can_rename_safely(tx: Tx, checkout: Checkout, entry: KnownFolder, old: str) -> bool:
+    if not entry.identity.created_ns or _would_change_access(tx, old, checkout.project):
         return False
     if checkout.git_dir is None:
         return "/" not in old
-    # Cloned code can bring a bare repository or set the remote of a submodule, but never write into a `.git`.
+    # Cloned code can contain a bare repository or set a submodule's remote, but it cannot write into `.git`.
     if checkout.git_dir.name != ".git":
         return False
-    # Holders of API keys may have clones on other machines, which still go by the name of the old remote.
+    # Users of API keys may have clones on other machines that still use the old remote's name.
     is_shared = value(tx, "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_at IS NOT NULL") is not None
     return "/" not in old or not is_shared
 
 
-def _changes_access(tx: Tx, old: str, new: str) -> bool:
-    """Whether an API key would lose or gain the project's facts by the new name."""
+def _would_change_access(tx: Tx, old: str, new: str) -> bool:
+    """Check whether the rename would give or deny an API key access to the project's facts."""
     rows = tx.execute("SELECT projects FROM api_key WHERE revoked_at IS NULL AND projects IS NOT NULL").fetchall()
     reaches = (ProjectAccess(msgspec.json.decode(str(patterns), type=tuple[str, ...])) for (patterns,) in rows)
     return any(reach.includes(old) != reach.includes(new) for reach in reaches)
 
 
 def _guess_names(tx: Tx, settings: Settings, checkout: Checkout) -> list[str]:
-    """Projects that may hold the memory of a folder without recorded former names. They are only ever mentioned."""
-    # Another clone of the same remote may have taken the project along.
+    """Guess which projects hold the facts of a folder with no recorded former names. Guesses are only reported."""
+    # Another clone of the same remote may have renamed the project.
     names = [projects.follow_renames(tx, checkout.project)] if "/" in checkout.project else []
     if checkout.cloned_from() is None:
         # A folder that was moved to another disk or machine has a new identity.
-        namesakes = (entry for entry in known_folders.list_folders(settings) if entry.path.name == checkout.root.name)
-        names += [checkout.name_without_remote, *(e.project for e in namesakes if not os.path.lexists(e.path))]
+        same_name = (entry for entry in known_folders.list_folders(settings) if entry.path.name == checkout.root.name)
+        names += [checkout.name_without_remote, *(e.project for e in same_name if not os.path.lexists(e.path))]
     return names[: known_folders.FORMER_NAMES_MAX]

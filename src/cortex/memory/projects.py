@@ -1,4 +1,4 @@
-"""Projects in the database: numbers for names, listing, renaming."""
+"""Project rows: lookup, creation and renaming."""
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
@@ -8,33 +8,33 @@ from cortex.errors import Conflict, NotFound
 from cortex.memory.project_access import ProjectAccess
 
 if TYPE_CHECKING:
-    from cortex.ledger.chain import LogAppender  # not imported: who only reads does not wait for it
+    from cortex.ledger.chain import LogAppender  # only for typing, to keep read-only commands fast
 
-# What is said to people and programs alone: that two projects become one for good is not for a model to decide.
-TO_JOIN = ", or let both be one for good with `join` (`--join`)"
-# The row of a project (aliased `p`) outlives its last fact, because erased facts refer to it. It is not listed then.
+# This hint is only for people and programs. A model should not decide to merge two projects permanently.
+TO_JOIN = ", or merge the two permanently with `join` (`--join`)"
+# A project's row (aliased `p`) outlives its last fact, because erased facts refer to it. Such a project is not listed.
 IN_USE = "EXISTS (SELECT 1 FROM revision WHERE project_id = p.id)"
 
 
 def find_number(tx: Tx, name: str) -> int | None:
-    """The number of a project, or None where nothing was ever stored in it."""
-    found = value(tx, "SELECT id FROM project WHERE name = ?", (name,))
-    assert found is None or isinstance(found, int)
-    return found
+    """Return a project's id, or None if nothing was ever stored in it."""
+    project_id = value(tx, "SELECT id FROM project WHERE name = ?", (name,))
+    assert project_id is None or isinstance(project_id, int)
+    return project_id
 
 
 def has_facts(tx: Tx, name: str) -> bool:
-    """Whether a project holds any fact, retracted ones included."""
+    """Check whether a project has any facts, including retracted ones."""
     return value(tx, "SELECT 1 FROM revision WHERE project_id = ? LIMIT 1", (find_number(tx, name),)) is not None
 
 
 def keep_with_facts(tx: Tx, names: Iterable[str]) -> tuple[str, ...]:
-    """Those of the projects that hold facts, each once."""
+    """Return the distinct projects among `names` that have facts."""
     return tuple(name for name in dict.fromkeys(names) if has_facts(tx, name))
 
 
 def follow_renames(tx: Tx, name: str) -> str:
-    """The present name of the project that was last called `name`, according to the ledger."""
+    """Return the current name of the project that was last called `name`, according to the ledger."""
     if find_number(tx, name) is not None:
         return name
     present = name
@@ -49,36 +49,39 @@ def follow_renames(tx: Tx, name: str) -> str:
 
 
 def find_or_create(tx: Tx, name: str) -> int:
-    """The number of a project, made where it is new."""
-    found = find_number(tx, name)
-    return create(tx, name) if found is None else found
+    """Return a project's id, creating the project if needed."""
+    project_id = find_number(tx, name)
+    return create(tx, name) if project_id is None else project_id
 
 
 def create(tx: Tx, name: str) -> int:
-    """The number of a project that there was not."""
-    # Random, since the number may be that of a project that was joined to another: what was read of that is void.
+    """Create a project and return its id."""
+    # The version is random, because the id may be reused from a merged project whose cached results must not match.
     tx.execute("INSERT INTO project (name, altered) VALUES (?, random())", (name,))
     return tx.last_insert_rowid()
 
 
 def find_numbers(tx: Tx, names: tuple[str, ...] | None, reach: ProjectAccess) -> tuple[int, ...] | None:
-    """The numbers of those of `names` that exist; for None (every project) those in reach (None: all)."""
+    """Return the ids of the existing projects in `names`.
+
+    If `names` is None, return the ids of all accessible projects, or None if access is unlimited.
+    """
     if names is None and reach.limited:
         within, bindings = reach.condition("name")
         rows: Any = tx.execute(f"SELECT id FROM project WHERE {within} ORDER BY id", bindings)
-        return tuple(found for (found,) in rows)
+        return tuple(project_id for (project_id,) in rows)
     if names is None:
         return None
-    return tuple(found for name in names if (found := find_number(tx, name)) is not None)
+    return tuple(project_id for name in names if (project_id := find_number(tx, name)) is not None)
 
 
 def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
-    """Give a project another name. Raises NotFound for an unknown project, Conflict where the new name is taken."""
+    """Rename a project. Raises NotFound for an unknown project, and Conflict if the new name is taken."""
     if find_number(tx, old) is None:
-        raise NotFound(f"there is no project {old!r}", "`cortex projects` lists them")
+        raise NotFound(f"no such project: {old!r}", "`cortex projects` lists them")
     if old == new:
-        raise Conflict(f"the project is named {new!r} already", "choose another name")
+        raise Conflict(f"the project is already named {new!r}", "choose another name")
     if find_number(tx, new) is not None:
-        raise Conflict(f"there is a project {new!r} already", f"choose another name{TO_JOIN}")
+        raise Conflict(f"project {new!r} already exists", f"choose another name{TO_JOIN}")
     tx.execute("UPDATE project SET name = ? WHERE name = ?", (new, old))
     log.add("rename", subject=old, project=new)

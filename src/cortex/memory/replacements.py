@@ -1,7 +1,7 @@
-"""Read chains of replaced facts. The revision that ends a fact names its successor in `meta`.
+"""Chains of replaced facts. The revision that ends a fact names its successor in `meta`.
 
-The successor does not change. The link is in the ledger, in exports and on devices of every version, and it is
-forgotten with the older fact.
+The successor is not changed. The link therefore reaches the ledger, exports and devices of every version, and is
+forgotten together with the older fact.
 """
 
 from collections.abc import Mapping
@@ -16,12 +16,12 @@ from cortex.memory.project_access import ProjectAccess
 REPLACED_BY = "cortex.replaced_by"
 # A shared fact stores this instead of the id of a private successor.
 PRIVATE = "private"
-# Of a private fact: the ids of the shared facts that it replaced.
+# The `meta` key of a private fact that lists the shared facts that it replaced.
 REPLACES_SHARED = "cortex.replaces"
-# How many facts of a chain are read in each direction.
+# The number of facts of a chain that are read in each direction.
 CHAIN_MAX = 50
 
-# An import gives a fact a new id. That ends like the original where it can, and `meta.imported.id` has the original.
+# An import gives a fact a new id, with the original's ending if possible. `meta.imported.id` holds the original id.
 ENDING_DIGITS = 12
 _LINK = f"""r.meta ->> '$."{REPLACED_BY}"'"""
 _ENDED = (
@@ -37,7 +37,9 @@ _BY_ORIGIN = (
     f"SELECT r.fact_id {lookup.FROM} WHERE p.name IN (:project, 'user') AND instr(r.meta, :id)"
     " AND r.meta ->> '$.imported.id' = :id"
 )
-_HELD = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ? AND f.erased_at IS NULL"
+_PROJECT_IF_NOT_ERASED = (
+    "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ? AND f.erased_at IS NULL"
+)
 
 
 def read_link(fact: Fact) -> str | None:
@@ -47,41 +49,46 @@ def read_link(fact: Fact) -> str | None:
 
 
 def read_shared_predecessors(fact: Fact) -> list[str]:
-    """The ids of the shared facts that a private fact replaced."""
-    given = (fact.meta or {}).get(REPLACES_SHARED)
-    return [one for one in given if isinstance(one, str)][:CHAIN_MAX] if isinstance(given, list) else []
+    """Return the ids of the shared facts that a private fact replaced."""
+    ids = (fact.meta or {}).get(REPLACES_SHARED)
+    return [one for one in ids if isinstance(one, str)][:CHAIN_MAX] if isinstance(ids, list) else []
 
 
 def strip_links(meta: Mapping[str, Any] | None) -> dict[str, Any] | None:
-    """A `meta` without the keys that record replacements."""
+    """Return `meta` without the keys that record replacements."""
     if meta is None or not (REPLACED_BY in meta or REPLACES_SHARED in meta):
         return None if meta is None else dict(meta)
     return {name: item for name, item in meta.items() if name not in (REPLACED_BY, REPLACES_SHARED)} or None
 
 
 def find_successor(tx: Tx, fact: Fact, reach: ProjectAccess) -> Fact | None:
-    """The fact that replaced this one, unless it was forgotten, is out of reach or is in another file."""
+    """Return the fact that replaced this one, unless it is forgotten, inaccessible or in another database."""
     link = read_link(fact)
     if link is None or link == PRIVATE:
         return None
     ending = link[-ENDING_DIGITS:]
-    found = _filter_held(tx, _BY_ENDING, {"ending": ending, "tail": ending[::-1]}, reach)
-    if fact.project not in found.values() and "imported" in (fact.meta or {}):
-        found |= _filter_held(tx, _BY_ORIGIN, {"project": fact.project, "id": link}, reach)
-    found.pop(fact.id, None)
-    # A chain that was imported into another project of the same memory continues with the copies.
-    best = min(found, key=lambda one: (found[one] != fact.project, one != link, one), default=None)
+    candidates = _map_accessible(tx, _BY_ENDING, {"ending": ending, "tail": ending[::-1]}, reach)
+    if fact.project not in candidates.values() and "imported" in (fact.meta or {}):
+        candidates |= _map_accessible(tx, _BY_ORIGIN, {"project": fact.project, "id": link}, reach)
+    candidates.pop(fact.id, None)
+    # If a chain was imported into another project of the same database, it continues with the copies.
+    best = min(candidates, key=lambda one: (candidates[one] != fact.project, one != link, one), default=None)
     return None if best is None else lookup.current(tx, best)
 
 
-def _filter_held(tx: Tx, query: str, bindings: dict[str, str], reach: ProjectAccess) -> dict[str, str]:
-    """The project of each fact that a query finds, if it is in reach and not forgotten."""
+def _map_accessible(tx: Tx, query: str, bindings: dict[str, str], reach: ProjectAccess) -> dict[str, str]:
+    """Map the facts that a query finds to their projects, skipping inaccessible and forgotten facts."""
     rows: list[Any] = tx.execute(query, bindings).fetchall()
-    return {one: str(name) for (one,) in rows for (name,) in tx.execute(_HELD, (one,)) if reach.includes(str(name))}
+    return {
+        one: str(name)
+        for (one,) in rows
+        for (name,) in tx.execute(_PROJECT_IF_NOT_ERASED, (one,))
+        if reach.includes(str(name))
+    }
 
 
 def find_private_successor(tx: Tx, shared_id: str) -> str | None:
-    """In the private file: the id of the fact that replaced a shared one last."""
+    """Return the id of the private fact that most recently replaced a shared fact."""
     rows: list[Any] = tx.execute(
         f"""SELECT fact_id FROM revision WHERE instr(meta, '"{REPLACES_SHARED}"') AND instr(meta, ?)"""
         " ORDER BY retired_at IS NULL DESC, id DESC LIMIT 1",
@@ -91,7 +98,7 @@ def find_private_successor(tx: Tx, shared_id: str) -> str | None:
 
 
 def list_naming(tx: Tx, fact: Fact) -> list[Fact]:
-    """The ended facts whose link may stand for this fact, the last ended first."""
+    """Return the ended facts whose replacement link may refer to this fact, most recently ended first."""
     origin = (fact.meta or {}).get("imported")
     origin_id = str(origin.get("id")) if isinstance(origin, dict) else fact.id
     rows: list[Any] = tx.execute(_ENDED, (fact.id[-ENDING_DIGITS:], origin_id)).fetchall()
@@ -99,18 +106,18 @@ def list_naming(tx: Tx, fact: Fact) -> list[Fact]:
 
 
 def list_predecessors(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[Fact]:
-    """The facts in reach that this one replaced directly."""
+    """Return the accessible facts that this one replaced directly."""
     return [
         old
         for old in list_naming(tx, fact)
-        if reach.includes(old.project) and (found := find_successor(tx, old, reach)) and found.id == fact.id
+        if reach.includes(old.project) and (successor := find_successor(tx, old, reach)) and successor.id == fact.id
     ]
 
 
 def read_earlier(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
-    """The facts that this one replaced, then those that they replaced, and so on."""
+    """Return the facts that this one replaced, then those that they replaced, and so on."""
     chain, seen = [fact], {fact.id}
-    for newer in chain:  # grows while it is read
+    for newer in chain:  # the list grows during the loop
         if len(chain) > CHAIN_MAX:
             break
         older = [old for old in list_predecessors(tx, newer, reach) if old.id not in seen]
@@ -120,7 +127,7 @@ def read_earlier(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
 
 
 def read_later(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
-    """The fact that replaced this one, then the one that replaced that, and so on."""
+    """Return the fact that replaced this one, then its replacement, and so on."""
     chain = {fact.id: fact}
     # Two nodes can replace two facts with each other, so a chain can be a cycle.
     while len(chain) <= CHAIN_MAX and (newer := find_successor(tx, fact, reach)) and newer.id not in chain:
@@ -129,7 +136,6 @@ def read_later(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[ChainFact]:
 
 
 def to_chain_fact(fact: Fact) -> ChainFact:
-    """A fact as a chain lists it."""
     return ChainFact(
         id=fact.id,
         project=fact.project,

@@ -1,4 +1,4 @@
-"""Slots: facts with the same project and key take each other's place. Which value a slot has now, and had before."""
+"""The current and past values of fact keys. Facts with the same project and key replace each other."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ from cortex.memory.time_view import TimeView, effective_now
 
 
 def values(tx: Tx, project: str, key: str, known_at: str | None = None) -> list[SlotValue]:
-    """The values that a slot had, in order of time: each ends where the next begins, or at its own `valid_until`."""
+    """Return a key's values in time order. Each ends when the next begins, or at its own `valid_until`."""
     known, bindings = TimeView(None, known_at).known("r")
     rows: list[Any] = tx.execute(
         f"SELECT r.fact_id, r.content, r.number, r.valid_from, r.valid_until {lookup.FROM} WHERE p.name = :project "
@@ -26,7 +26,7 @@ def values(tx: Tx, project: str, key: str, known_at: str | None = None) -> list[
 
 
 def current(tx: Tx, project: str, key: str | None, now: str, known_at: str | None = None) -> str | None:
-    """The id of the fact whose value a slot has now, or had at `known_at`: the last to begin, unless that has ended."""
+    """Return the id of a key's value now or at `known_at`: the latest fact to start, unless it has ended."""
     if key is None:
         return None
     known, bindings = TimeView(None, known_at).known("r")

@@ -8,13 +8,13 @@ from cortex.memory.tally_sql import select_tally
 
 
 class Staleness(msgspec.Struct, frozen=True):
-    """The facts whose cited code changed, and those recorded by a time that nobody has revised or voted on."""
+    """A filter for facts whose cited code changed, or that date from before `recorded_by` with no revision or vote."""
 
     outdated_ids: frozenset[str]
     recorded_by: str
 
     def condition(self, bindings: dict[str, Any]) -> str:
-        """SQL over a revision aliased `r`. Adds its values to `bindings`."""
+        """Return an SQL condition on a revision aliased `r`, and add its values to `bindings`."""
         bindings |= {"outdated_ids": msgspec.json.encode(self.outdated_ids).decode(), "recorded_by": self.recorded_by}
         return (
             "(r.fact_id IN (SELECT value FROM json_each(:outdated_ids))"

@@ -1,23 +1,23 @@
-"""SQL for the tally of a revision: from this file's votes log or, on a device, from its copy of the hub's."""
+"""SQL for a revision's vote tally, from the local votes log or, on a device, from its copy of the hub's tallies."""
 
-# The revisions (aliased `same`) that make the statement of `r`. A revision that only ends a replaced fact, or reopens
-# it, reuses the salt of the one before. It keeps that one's author and votes, unless it holds for longer.
+# Matches the revisions (aliased `same`) that make the same statement as `r`. A revision that only ends or reopens a
+# replaced fact reuses the previous salt. It inherits that revision's author and votes, unless it extends the validity.
 SAME_STATEMENT = (
     "same.fact_id = r.fact_id AND same.number <= r.number AND same.salt = r.salt AND same.fingerprint = r.fingerprint"
     " AND ifnull(r.valid_until, '~') <= ifnull(same.valid_until, '~')"
 )
-# How many earlier revisions are looked at for votes.
+# The number of earlier revisions that are searched for votes.
 _LOOKBACK = 8
 _TALLY = (
     f" FROM vote_tally AS v CROSS JOIN revision AS same ON {SAME_STATEMENT} AND same.number >= r.number - {_LOOKBACK}"
     " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx AND t.digest = v.digest"
     " WHERE v.fact = r.fact_id ORDER BY same.number DESC"
 )
-# On a device the hub's tally comes first. SQLite evaluates the EXISTS once per statement, so other files pay nothing.
+# On a device the hub's tally has priority. SQLite evaluates the EXISTS once per statement, so it costs others nothing.
 _HUB_TALLY = _TALLY.replace("vote_tally", "hub_verdict")
 
 
 def select_tally(local: str, from_hub: str | None = None) -> str:
-    """SQL: an expression over the tally (aliased `v`) of a revision (aliased `r`); null without one."""
+    """Return SQL that evaluates an expression on the tally `v` of a revision `r`, or gives NULL without a tally."""
     copy = f"iif(EXISTS (SELECT 1 FROM hub_verdict), (SELECT {from_hub or local}{_HUB_TALLY}), NULL)"
     return f"ifnull({copy}, (SELECT {local}{_TALLY}))"

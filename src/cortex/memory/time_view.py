@@ -1,4 +1,4 @@
-"""Which revisions count at a point of the two clocks, as SQL: believed at `known_at`, true at `as_of`."""
+"""SQL for the revisions that are visible at a recorded time (`known_at`) and a valid time (`as_of`)."""
 
 from datetime import timedelta
 from typing import Any
@@ -10,7 +10,7 @@ from cortex.db.connect import Tx
 
 
 class Period(Struct, frozen=True, kw_only=True):
-    """The period that a time phrase in a query was taken to mean. Both ends are included; `label` has local dates."""
+    """The period that a query's time phrase was resolved to. Both ends are inclusive, and `label` uses local dates."""
 
     phrase: str
     since: str | None
@@ -18,32 +18,32 @@ class Period(Struct, frozen=True, kw_only=True):
     label: str
 
     def covers(self, stored: str) -> bool:
-        """Whether a stored time is inside the period."""
+        """Check whether a stored time is inside the period."""
         return (self.since or "") <= stored <= self.until
 
     def describe(self) -> str:
-        """The note for a reader."""
+        """Return the note that is shown with the results."""
         return f"preferring facts dated {self.label}"
 
 
 class LogSizes(Struct, frozen=True):
-    """A snapshot of a merged file: (log, size) for some logs, and of all others the entries up to `horizon`."""
+    """A snapshot of a merged database: (log, size) for some logs, and the entries up to `horizon` for the rest."""
 
     sizes: tuple[tuple[int, int], ...]
     horizon: str
 
     def includes(self, alias: str, time_column: str) -> str:
-        """SQL for whether the entry of a row is in the snapshot. Needs the binding `horizon`."""
+        """Return SQL that tests whether a row's entry is in the snapshot. It needs the binding `horizon`."""
         named = "".join(f" WHEN {log:d} THEN {alias}.idx < {size:d}" for log, size in self.sizes)
         others = f"{alias}.{time_column} <= :horizon"
         return f"CASE {alias}.log{named} ELSE {others} END" if named else others
 
 
 class TimeView(Struct, frozen=True):
-    """A point of view. `known_at` None means what is believed now; `as_of` None does not filter by validity.
+    """A point in recorded and valid time. `known_at` None means now, and `as_of` None does not filter by validity.
 
-    `before` is the end of the ledger (log, index) in the snapshot that a later page goes on with: an instant would not
-    do, since what changes after the snapshot may bear the same one. A merged file has an end for each log.
+    `before` is the end of the ledger (log, index) in the snapshot that pagination continues from. A timestamp would not
+    work, because later changes can have the same timestamp. A merged database has one end for each log.
     """
 
     as_of: str | None
@@ -51,7 +51,7 @@ class TimeView(Struct, frozen=True):
     before: tuple[int, int] | LogSizes | None = None
 
     def condition(self) -> tuple[str, dict[str, Any]]:
-        """SQL over a table aliased `r`, and its bindings."""
+        """Return an SQL condition on a revision aliased `r`, and its bindings."""
         known, bindings = self.known("r")
         if self.as_of is None:
             return known, bindings
@@ -65,7 +65,7 @@ class TimeView(Struct, frozen=True):
         return f"{known} AND {valid} AND {slot}", {**bindings, "as_of": self.as_of}
 
     def known(self, alias: str) -> tuple[str, dict[str, Any]]:
-        """SQL for what is believed at `known_at`, and was in the ledger before `before`."""
+        """Return SQL for the revisions that were current at `known_at` and within the snapshot `before`."""
         recorded, ended = [], [f"{alias}.retired_at IS NULL"]
         bindings: dict[str, Any] = {}
         if self.known_at is not None:
@@ -74,7 +74,8 @@ class TimeView(Struct, frozen=True):
             bindings["known_at"] = self.known_at
         if isinstance(self.before, LogSizes):
             recorded.append(self.before.includes(alias, "recorded_at"))
-            # Not by retired_log and retired_idx: an earlier end may have arrived since and replaced them.
+            # retired_log and retired_idx are not used, because an earlier retirement may have arrived and replaced
+            # them.
             ended.append(
                 f"NOT EXISTS (SELECT 1 FROM transactions AS e WHERE e.subject = {alias}.fact_id"
                 f" AND {self.before.includes('e', 'ts')} {'AND e.ts <= :known_at' if self.known_at else ''}"
@@ -89,19 +90,19 @@ class TimeView(Struct, frozen=True):
 
 
 def effective_now(tx: Tx, now: str) -> str:
-    """The instant that reads take for now: the wall clock, or the file's last entry where that is a little ahead.
+    """Return the time that reads treat as now: the wall clock, or the last ledger entry if that is slightly ahead.
 
-    A clock that stepped back, or another process or node a moment ahead, must not hide what was just stored.
+    A clock that stepped back, or a process or node that is slightly ahead, must not hide a newly stored fact.
     """
     [(last, seen)] = tx.execute(
         "SELECT (SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'), (SELECT seen FROM member)"
     )
-    own = clamp_clock_step(now, last) if isinstance(last, str) else now
-    return max(own, clamp_clock_step(now, seen)) if isinstance(seen, str) else own
+    local = clamp_clock_step(now, last) if isinstance(last, str) else now
+    return max(local, clamp_clock_step(now, seen)) if isinstance(seen, str) else local
 
 
 def clamp_clock_step(now: str, last: str) -> str:
-    """`last` where it is ahead of `now` by no more than a step of the clock, else `now`."""
+    """Return `last` if it is ahead of `now` by at most CLOCK_STEP_SECONDS, else `now`."""
     if last > now and times.parse(last) - times.parse(now) <= timedelta(seconds=limits.CLOCK_STEP_SECONDS):
         return last
     return now

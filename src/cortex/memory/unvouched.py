@@ -1,6 +1,6 @@
-"""Facts of agents that nobody vouches for: a briefing shows them apart until somebody does.
+"""Facts by unvouched agents, which briefings set apart until the agent or the fact is vouched for.
 
-Whom that concerns is in trust/DESIGN.md. An author that the votes log does not know is never among them.
+trust/DESIGN.md explains which agents are unvouched. An author that the votes log does not know is never unvouched.
 """
 
 from collections.abc import Iterable
@@ -13,16 +13,16 @@ from cortex.memory.tally_sql import select_tally
 
 
 def unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
-    """The ids of those that are to be shown apart."""
+    """Return the ids of the facts that a briefing sets apart."""
     revisions = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
     return frozenset(str(fact_id) for (fact_id,) in tx.execute(_AMONG, (revisions,)))
 
 
 def unvouched_sql(name: str) -> str:
-    """SQL: whether `name`, an expression, names an agent that nobody vouches for."""
-    # Names that differ by case alone are one agent. Being untrusted says nothing where it only comes of a first vote,
-    # for which Cortex made the key: it does where an agent came with its own key, or the admin key lowered it.
-    # That it is no vote follows from its kind, and is said for the index of all that are none.
+    """Return SQL that tests whether the SQL expression `name` is an unvouched agent."""
+    # Agent names are case-insensitive. The level "untrusted" is ignored if it only results from a first vote for which
+    # Cortex created the key. It counts if the agent brought its own key or the admin key lowered the level. The
+    # redundant `kind <> 'vote'` lets SQLite use the partial index of non-vote events.
     return (
         f"(EXISTS (SELECT 1 FROM hub_unvouched) AND EXISTS (SELECT 1 FROM hub_unvouched AS u WHERE u.name = {name})"
         f" OR EXISTS (SELECT 1 FROM vote_agent AS a WHERE a.name = {name} COLLATE NOCASE"
@@ -32,8 +32,8 @@ def unvouched_sql(name: str) -> str:
     )
 
 
-# Who wrote what a briefing shows, since the text is as it is: changing a tag neither vouches for the words of another
-# nor makes them one's own.
+# True if an unvouched agent wrote the current content, type or key. Changing only a tag neither vouches for another
+# agent's text nor takes over its authorship.
 _WROTE = (
     "EXISTS (SELECT 1 FROM revision AS w LEFT JOIN revision AS b ON b.fact_id = w.fact_id AND b.number = w.number - 1"
     " WHERE w.fact_id = r.fact_id AND w.number <= r.number AND w.number > ifnull("
@@ -41,12 +41,12 @@ _WROTE = (
     " ORDER BY o.number DESC LIMIT 1), 0)"
     f" AND (w.content, w.type, w.key) IS NOT (b.content, b.type, b.key) AND {unvouched_sql('w.actor')})"
 )
-# By votes on this very revision, or a person's word: of the agents that are vouched for, its author is none.
+# True if votes on this revision or a person's resolution vouch for it. Its unvouched author's vote does not count.
 _VOUCHED = select_tally(
     "CASE WHEN v.resolved THEN v.resolved > 0"
     " WHEN v.verdict IN ('verified', 'disputed') THEN v.verdict = 'verified' ELSE v.vouched_sum > 0 END"
 )
-# Whether a revision (aliased `r`) is to be shown apart. Most facts have one revision alone.
+# True if a briefing sets a revision aliased `r` apart. Most facts have one revision, which is the fast path.
 APART = f"(iif(r.number = 1, {unvouched_sql('r.actor')}, {_WROTE}) AND {_VOUCHED} IS NOT 1)"
 _AMONG = (
     "SELECT r.fact_id FROM json_each(?) AS j CROSS JOIN revision AS r"

@@ -1,4 +1,4 @@
-"""Which text of a fact a vote is cast on: what a node checks of its own facts before it takes a vote."""
+"""Lookup and validation of the revision that a vote is cast on."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -11,7 +11,7 @@ from cortex.memory.project_access import ProjectAccess
 
 @dataclass(frozen=True, slots=True)
 class VoteTarget:
-    """The newest revision of a fact: its number, its digest in the ledger, who wrote it."""
+    """The newest revision of a fact, with its number, ledger digest and author."""
 
     fact: str
     project: str
@@ -31,32 +31,32 @@ _NEWEST = (
 
 
 def find_target(tx: Tx, name: str, reach: ProjectAccess, *, retracted: bool = False) -> VoteTarget:
-    """The newest revision of the fact in reach that `name` (an id or the unique part of one) stands for.
+    """Return the newest revision of the accessible fact with this full or partial id.
 
-    Raises NotFound for none, Forgotten for an erased one, and unless `retracted` Retracted for one that is not believed
-    any more.
+    Raises NotFound if there is none, and Forgotten if it was erased. Raises Retracted for a retracted fact, unless
+    `retracted` is true.
     """
     row: Any = tx.execute(_NEWEST, (name,)).fetchone() if len(name) == _FULL_ID_CHARS else None
     if row is None or not reach.includes(row[1]):
         row = tx.execute(_NEWEST, (lookup.resolve(tx, name, reach, forgotten=True),)).fetchone()
     fact, project, number, digest, author, retired_at, erased_at = row
     if erased_at is not None:
-        raise Forgotten(f"fact {fact} was forgotten at {erased_at}", "nothing of it is left to vote on")
+        raise Forgotten(f"fact {fact} was forgotten at {erased_at}", "a forgotten fact cannot be voted on")
     if number is None or digest is None:
-        raise NotFound(f"fact {fact} has no revision", "`cortex doctor` says what is wrong with it")
+        raise NotFound(f"fact {fact} has no revision", "run `cortex doctor` for details")
     if retired_at is not None and not retracted:
         raise Retracted(f"fact {fact} was retracted at {retired_at}", "store it again if it is true after all")
     return VoteTarget(fact, project, number, digest, author)
 
 
-def check_revision(found: VoteTarget, revision: int | None, digest: str | None) -> None:
-    """Raise RevisionConflict where a vote is meant for another revision than the newest."""
-    if revision is not None and revision != found.revision:
+def check_revision(target: VoteTarget, revision: int | None, digest: str | None) -> None:
+    """Raise RevisionConflict if a vote is for a revision other than the newest."""
+    if revision is not None and revision != target.revision:
         raise RevisionConflict(
-            f"fact {found.fact} is at revision {found.revision}, not {revision}", "read it again and decide anew"
+            f"fact {target.fact} is at revision {target.revision}, not {revision}", "read it again, then retry"
         )
-    if digest is not None and digest != found.digest.hex():
+    if digest is not None and digest != target.digest.hex():
         raise RevisionConflict(
-            f"the ballot is for another text than revision {found.revision} of fact {found.fact}",
+            f"the ballot's digest does not match revision {target.revision} of fact {target.fact}",
             "read the fact again, compute its digest and sign a new ballot",
         )

@@ -1,1 +1,1 @@
-"""The record of recent agent sessions: which facts each was shown and which it changed, by id."""
+"""The activity record: the ids of the facts that each recent agent session saw or changed."""

@@ -1,9 +1,9 @@
-"""One name for a client, whether it comes from a hook, an agent's name or the MCP handshake."""
+"""Canonical client names, derived from a hook, an agent's name or the MCP handshake."""
 
 import re
 from functools import lru_cache
 
-# The names that `cortex install --client` takes, each with the beginnings of its names in the MCP handshake.
+# Maps each name that `cortex install --client` accepts to the prefixes of its names in the MCP handshake.
 KNOWN_CLIENTS = {
     "claude-code": ("claude-code",),
     "claude-desktop": ("claude-desktop", "claude-ai"),
@@ -20,11 +20,11 @@ _NAME_CHARS_MAX = 64
 
 @lru_cache(256)
 def name_client(agent: str, handshake_name: str = "") -> str:
-    """The known client that an agent's name or its handshake stands for, or else the agent's name in lower case."""
+    """Return the known client that matches the agent or handshake name, or else the agent's name in lowercase."""
     names = [_simplify(agent.partition("@")[0]), _simplify(handshake_name)]
     for name in names:
-        for client, beginnings in KNOWN_CLIENTS.items():
-            if name.startswith(beginnings):
+        for client, prefixes in KNOWN_CLIENTS.items():
+            if name.startswith(prefixes):
                 return client
     return names[0] or "unknown"
 

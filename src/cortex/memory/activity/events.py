@@ -8,7 +8,7 @@ EventKind: TypeAlias = Literal["briefing", "prompt", "edit", "map", "tool", "cap
 
 
 class FactRef(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False):
-    """One revision of a fact. Without a `revision`, it is the one that was current at the time of the event."""
+    """A reference to a fact's revision. `revision` 0 means the revision that was current at the time of the event."""
 
     id: str
     revision: int = 0
@@ -16,7 +16,7 @@ class FactRef(Struct, frozen=True, array_like=True, omit_defaults=True, gc=False
 
 
 class Revised(Protocol):
-    """A fact in any of its shapes that names its revision."""
+    """Any representation of a fact that identifies its revision."""
 
     @property
     def id(self) -> str: ...
@@ -27,7 +27,6 @@ class Revised(Protocol):
 
 
 def refer_to(fact: Revised) -> FactRef:
-    """The reference to a fact's revision."""
     return FactRef(fact.id, fact.revision, fact.recorded_at)
 
 

@@ -1,7 +1,7 @@
-"""Find the clients that `cortex install` has connected to a memory.
+"""Detection of the clients that `cortex install` has connected to a database.
 
 Every version of `install` leaves a record of each file that it changed. Those files are searched as text, since the
-code that knows their formats is in a higher layer.
+code that parses their formats is in a higher layer.
 """
 
 import re
@@ -16,9 +16,9 @@ from cortex.errors import CortexError
 from cortex.memory.activity.client_names import KNOWN_CLIENTS, name_client
 from cortex.settings import Settings
 
-# In Cortex's home.
+# Relative to Cortex's home folder.
 INSTALL_RECORDS_FOLDER = "hosts"
-# Tells the client where the agent's name does not, as with a node whose API key is for one agent.
+# Identifies the client if the agent's name does not, for example if the API key dictates the agent's name.
 CLIENT_BY_FILE = {
     ".claude.json": "claude-code",
     ".mcp.json": "claude-code",
@@ -37,30 +37,30 @@ class _InstallRecord(Struct):
     path: str
 
 
-def list_installed(chosen: Settings) -> set[str]:
-    """The clients whose configuration starts a server for this memory. Unreadable files are skipped."""
+def list_installed(current: Settings) -> set[str]:
+    """Return the clients that are configured to use this database. Unreadable files are skipped."""
     clients: set[str] = set()
-    for record in (chosen.home / INSTALL_RECORDS_FOLDER).glob("*.json"):
-        # The folder also holds copies of the clients' own files, which are no records.
+    for record in (current.home / INSTALL_RECORDS_FOLDER).glob("*.json"):
+        # The folder also holds backups of the clients' own files, which do not decode as install records.
         with suppress(OSError, ValueError, CortexError, msgspec.DecodeError):
-            clients |= _read_clients(Path(msgspec.json.decode(record.read_bytes(), type=_InstallRecord).path), chosen)
+            clients |= _read_clients(Path(msgspec.json.decode(record.read_bytes(), type=_InstallRecord).path), current)
     return clients
 
 
-def _read_clients(path: Path, chosen: Settings) -> set[str]:
+def _read_clients(path: Path, current: Settings) -> set[str]:
     values: dict[bytes, list[str]] = {b"AGENT": [], b"DB": []}
     for name, quoted in _VARIABLE.findall(path.read_bytes() if path.is_file() else b""):
         values[name].append(msgspec.json.decode(quoted, type=str))
-    if not (values[b"AGENT"] and _is_same_memory(values[b"DB"], chosen)):
+    if not (values[b"AGENT"] and _is_same_memory(values[b"DB"], current)):
         return set()
-    named = {name_client(agent) for agent in values[b"AGENT"]}
+    by_agent = {name_client(agent) for agent in values[b"AGENT"]}
     by_file = next((client for pattern, client in CLIENT_BY_FILE.items() if path.match(pattern)), None)
-    return named & KNOWN_CLIENTS.keys() or ({by_file} if by_file else named)
+    return by_agent & KNOWN_CLIENTS.keys() or ({by_file} if by_file else by_agent)
 
 
-def _is_same_memory(databases: list[str], chosen: Settings) -> bool:
+def _is_same_memory(databases: list[str], current: Settings) -> bool:
     if databases:
-        return chosen.url is None and chosen.db.resolve() in {Path(name).resolve() for name in databases}
-    # A client starts its server without the variables of the user's shell.
-    default = settings.load(flags={"home": str(chosen.home)}, environ={}, cwd=chosen.home)
-    return default.url == chosen.url and (chosen.url is not None or default.db.resolve() == chosen.db.resolve())
+        return current.url is None and current.db.resolve() in {Path(name).resolve() for name in databases}
+    # A client starts its MCP server without the environment variables of the user's shell.
+    default = settings.load(flags={"home": str(current.home)}, environ={}, cwd=current.home)
+    return default.url == current.url and (current.url is not None or default.db.resolve() == current.db.resolve())

@@ -1,4 +1,4 @@
-"""Group events into agent sessions. Hooks know their session's id; tool calls are matched to it."""
+"""Grouping of events into agent sessions. Hook events carry a session id, and tool calls are matched to them."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from cortex.base import ids, times
 from cortex.memory.activity.events import RecordedEvent
 
-# After this long without an event, a tool call begins a session of its own, unless its process shows where it belongs.
+# After this long without an event, a tool call starts a new session, unless its process id matches an existing one.
 IDLE_SECONDS = 2 * 3_600
-# Process ids are reused, so they count only for this long.
+# Process ids are reused, so a match is trusted only for this long.
 SAME_PROCESS_SECONDS = 24 * 3_600
-# How many of a client's latest sessions in a project are considered for a tool call.
+# The number of a client's latest sessions in a project that a tool call is matched against.
 _CANDIDATES_MAX = 20
 
 
@@ -22,20 +22,20 @@ class JoinedSession:
     id: str
     events: list[RecordedEvent] = field(default_factory=list)
     processes: tuple[int, ...] = ()
-    # The connection that is known to belong to the same process as the hooks.
+    # The MCP connection that is known to come from the same client process as the hooks.
     connection: str | None = None
 
 
 def join_sessions(events: Sequence[RecordedEvent]) -> list[JoinedSession]:
-    """The sessions of events that are in order of time, the last active first."""
+    """Group chronologically ordered events into sessions, and return the most recently active session first."""
     sessions: list[JoinedSession] = []
     by_source: dict[tuple[object, ...], JoinedSession] = {}
-    # By client and project, the session with the latest hook last.
+    # The sessions of each client and project, ordered by the time of their latest hook.
     hooked: dict[tuple[str, str], list[JoinedSession]] = defaultdict(list)
     for event in events:
         is_tool = event.kind == "tool"
         candidates = hooked[event.client, event.project]
-        session = _find_hooked(event, candidates) if is_tool else None
+        session = _find_hook_session(event, candidates) if is_tool else None
         if session is None:
             key = is_tool, event.source, event.client, event.project, event.agent if is_tool else ""
             session = by_source.get(key)
@@ -47,15 +47,15 @@ def join_sessions(events: Sequence[RecordedEvent]) -> list[JoinedSession]:
         session.events.append(event)
         if event.processes and not is_tool:
             if event.processes[-1:] != session.processes[-1:]:
-                session.connection = None  # it was resumed in another process
+                session.connection = None  # the session was resumed in another process
             session.processes = event.processes
         if not is_tool and event.kind != "capture":
             candidates[:] = [*(other for other in candidates[1 - _CANDIDATES_MAX :] if other is not session), session]
     return sorted(sessions, key=lambda session: session.events[-1].at, reverse=True)
 
 
-def _find_hooked(call: RecordedEvent, candidates: list[JoinedSession]) -> JoinedSession | None:
-    """The session whose hooks ran in the caller's process; else the latest one that no other process has claimed."""
+def _find_hook_session(call: RecordedEvent, candidates: list[JoinedSession]) -> JoinedSession | None:
+    """Return the session whose hooks ran in the caller's process, or else the latest unclaimed session."""
     # A caller with an API key may be on another machine, whose client has the same name.
     latest_first = [one for one in reversed(candidates) if not call.has_key or one.events[0].agent == call.agent]
     for session in latest_first:

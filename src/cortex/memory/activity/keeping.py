@@ -1,4 +1,4 @@
-"""Marks the clients installed with --no-keep. Their MCP servers check for the mark, since they get no option."""
+"""Marks for clients installed with --no-keep. Their MCP servers do not get that option and check the mark instead."""
 
 from collections.abc import Collection
 
@@ -7,12 +7,12 @@ from cortex.memory.activity.record import ActivityRecord, name_project_mark
 
 
 def is_kept(record: ActivityRecord, client: str, project: str) -> bool:
-    """Whether the tool calls of a client in a project may be recorded."""
+    """Check whether the tool calls of a client in a project may be recorded."""
     return not (record.has_mark("off", client) or record.has_mark("off", name_project_mark(client, project)))
 
 
 def follow_hook(record: ActivityRecord, client: str, project: str, *, keep: bool) -> None:
-    """Pass a hook's option on to the client's server. This covers the installs of versions that set no mark."""
+    """Pass a hook's --no-keep option on to the client's MCP server. Older versions of `install` set no mark."""
     name = name_project_mark(client, project)
     if not keep:
         record.mark("off", name)
@@ -21,10 +21,12 @@ def follow_hook(record: ActivityRecord, client: str, project: str, *, keep: bool
 
 
 def stop_keeping(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
-    """Record no more of these clients, in one project or in all, and delete their events there. Raises Unavailable."""
+    """Stop recording these clients in one project (None: all), and delete their events. Raises Unavailable."""
     names = [client if project is None else name_project_mark(client, project) for client in clients]
     if not all(record.mark("off", name) for name in names):
-        raise Unavailable(f"cannot turn the activity record off: {record.folder} is not writable", "check its mode")
+        raise Unavailable(
+            f"cannot turn the activity record off: {record.folder} is not writable", "check its permissions"
+        )
     try:
         record.remove_events(lambda event: event.client in clients and project in (None, event.project))
     except OSError as error:
@@ -32,12 +34,15 @@ def stop_keeping(record: ActivityRecord, clients: Collection[str], project: str 
 
 
 def resume_keeping(record: ActivityRecord, clients: Collection[str], project: str | None) -> None:
-    """Undo `stop_keeping`. The hooks of other projects that keep nothing set their marks again. Raises Unavailable."""
+    """Undo `stop_recording`. Raises Unavailable.
+
+    Hooks of other projects that still use --no-keep set their marks again when they next run.
+    """
     try:
         for name in record.read_marks("off"):
             client = name.partition(".")[0]
             if client in clients and (project is None or name == name_project_mark(client, project)):
                 record.unmark("off", name)
-                record.mark("gap", client)  # a session that is still open was shown facts meanwhile
+                record.mark("gap", client)  # an open session may have seen facts while recording was off
     except OSError as error:
-        raise Unavailable(f"cannot change {record.folder}: {error.strerror}", "check its mode") from None
+        raise Unavailable(f"cannot change {record.folder}: {error.strerror}", "check its permissions") from None

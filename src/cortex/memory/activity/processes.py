@@ -9,11 +9,11 @@ _ANCESTORS_MAX = 3
 
 
 def list_ancestors() -> tuple[int, ...]:
-    """The parent of the running command and, on Linux, its next ancestors."""
+    """Return the process id of the command's parent and, on Linux, of its next ancestors."""
     ancestors = [invocation.CURRENT.get().parent_pid]
     while len(ancestors) < _ANCESTORS_MAX and ancestors[-1] > 1:
         try:
-            # The command's name is in brackets and may contain any character. State and parent follow it.
+            # The command name is in parentheses and may contain any character. The state and parent id follow.
             stat = Path(f"/proc/{ancestors[-1]}/stat").read_bytes()
             ancestors.append(int(stat.rpartition(b")")[2].split()[1]))
         except (OSError, IndexError, ValueError):

@@ -23,12 +23,12 @@ from cortex.settings import Settings
 KEEP_DAYS = 30
 RECORD_BYTES_MAX = 8 << 20
 SEGMENT_BYTES_MAX = 512 << 10
-# An agent may still have in its context what it was shown this long ago.
+# A fact that was shown this long ago may still be in the agent's context.
 CONTEXT_SECONDS = 24 * 3_600
 MARKS_MAX = 1_000
-# A client waits for an append. If the lock takes longer, the event is dropped and the gap is marked.
+# An append blocks the client. If getting the lock takes longer, the event is dropped and a gap is marked.
 APPEND_WAIT_SECONDS = 0.05
-# The name in a mark that concerns every client.
+# The name used for a mark that applies to every client.
 EVERYONE = "all.clients"
 
 # For more ids than this, decoding a file is faster than searching it for each.
@@ -45,11 +45,11 @@ _Change: TypeAlias = Callable[[RecordedEvent], RecordedEvent | None]
 
 
 class ActivityRecord:
-    """The record of one memory on this machine.
+    """The activity record of one database on this machine.
 
-    Events are in one file for each day, which is renamed when it is full. Marks are empty files whose modification time
-    is the data: `used` for a client's last use, `gap` for facts that were shown and not recorded, `off` for --no-keep,
-    and `remote` for an agent or API key that is also shown facts on another machine.
+    Each day has one file of events, which is renamed when it is full. Marks are empty files whose modification time is
+    the data: `used` for a client's last use, `gap` for facts that were shown but not recorded, `off` for --no-keep, and
+    `remote` for an agent or API key that is also shown facts on another machine.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -58,14 +58,14 @@ class ActivityRecord:
 
     @classmethod
     def locate(cls, settings: Settings) -> "ActivityRecord":
-        """The record of the memory that the settings name. A client of a node has one for each node."""
-        node = "" if settings.url is None else f"-{_digest(settings.url.rstrip('/'))}"
-        return cls(settings.db.with_name(f"{_name_shared_file(settings)}{_SUFFIX}{node}"))
+        """Return the record of the configured database. Each remote server has a separate record."""
+        node = "" if settings.url is None else f"-{_hash_text(settings.url.rstrip('/'))}"
+        return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}{node}"))
 
     def append(self, event: RecordedEvent) -> None:
-        """Add an event. Never raises: if it cannot be written, the gap is marked."""
+        """Add an event. Never raises: if the event cannot be written, a gap is marked."""
         path = f"{self._prefix}{event.at[:10]}{_SEGMENT}"
-        # The newline comes first, so that a line that a full disk cut short does not spoil the next one.
+        # The newline comes first, so that a line truncated by a full disk does not corrupt the next one.
         line = b"\n" + _encode(event)
         try:
             with self._lock(APPEND_WAIT_SECONDS):
@@ -84,45 +84,45 @@ class ActivityRecord:
             self.mark("gap", event.client)
 
     def read_events(self) -> list[RecordedEvent]:
-        """The events of the last KEEP_DAYS days, oldest first. Raises OSError, Unavailable."""
+        """Return the events of the last KEEP_DAYS days, oldest first. Raises OSError, Unavailable."""
         first = times.later(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)
         events = [event for data in self.read_segments() for event in decode_lines(data) if event.at >= first]
         return sorted(events, key=lambda event: event.at)
 
     def read_segments(self) -> list[bytes]:
-        """The content of each file of events. Raises OSError, Unavailable."""
+        """Return the content of each event file. Raises OSError, Unavailable."""
         for _ in range(3):
             paths = self._list_segments()
             with suppress(FileNotFoundError):
                 contents = [path.read_bytes() for path in paths]
-                if paths == self._list_segments():  # else a full file was renamed meanwhile
+                if paths == self._list_segments():  # otherwise a full file was renamed during the read
                     return contents
         with self._lock(None):
             return [path.read_bytes() for path in self._list_segments()]
 
     def remove_facts(self, fact_ids: Collection[str]) -> None:
-        """Remove every mention of these facts, and the events that had no others. Raises OSError, Unavailable."""
-        gone = frozenset(fact_ids)
+        """Remove all references to these facts, and events that are left empty. Raises OSError, Unavailable."""
+        removed_ids = frozenset(fact_ids)
 
-        def strip(event: RecordedEvent) -> RecordedEvent | None:
-            shown = tuple(ref for ref in event.shown if ref.id not in gone)
-            changed = tuple(ref for ref in event.changed if ref.id not in gone)
+        def strip_refs(event: RecordedEvent) -> RecordedEvent | None:
+            shown = tuple(ref for ref in event.shown if ref.id not in removed_ids)
+            changed = tuple(ref for ref in event.changed if ref.id not in removed_ids)
             if (shown, changed) == (event.shown, event.changed):
                 return event
             return structs.replace(event, shown=shown, changed=changed) if shown or changed else None
 
         def may_mention(data: bytes) -> bool:
-            return len(gone) > _SEARCHED_IDS_MAX or any(fact_id.encode() in data for fact_id in gone)
+            return len(removed_ids) > _SEARCHED_IDS_MAX or any(fact_id.encode() in data for fact_id in removed_ids)
 
-        if gone:
-            self._rewrite(strip, may_mention)
+        if removed_ids:
+            self._rewrite(strip_refs, may_mention)
 
     def remove_events(self, is_unwanted: Callable[[RecordedEvent], bool]) -> None:
-        """Remove the events that pass a test. Raises OSError, Unavailable."""
+        """Remove the events for which `is_unwanted` is true. Raises OSError, Unavailable."""
         self._rewrite(lambda event: None if is_unwanted(event) else event, lambda _data: True)
 
     def mark(self, kind: str, name: str) -> bool:
-        """Set a mark to the present time. Returns whether it could be written."""
+        """Set a mark to the current time. Return False if it cannot be written."""
         path = f"{self._prefix}{name}.{kind}"
         try:
             try:
@@ -134,7 +134,6 @@ class ActivityRecord:
         return True
 
     def has_mark(self, kind: str, name: str) -> bool:
-        """Whether a mark is set."""
         return os.access(f"{self._prefix}{name}.{kind}", os.F_OK)
 
     def unmark(self, kind: str, name: str) -> None:
@@ -142,7 +141,7 @@ class ActivityRecord:
         Path(f"{self._prefix}{name}.{kind}").unlink(missing_ok=True)
 
     def read_marks(self, kind: str) -> dict[str, float]:
-        """The time of each mark of a kind, by name, in seconds since 1970. Raises OSError."""
+        """Return the Unix time of each mark of this kind, by name. Raises OSError."""
         marks = {}
         for path in self._list_files(f".{kind}"):
             with suppress(FileNotFoundError):
@@ -156,14 +155,14 @@ class ActivityRecord:
             return []
 
     def _list_segments(self) -> list[Path]:
-        """Oldest first: a day's full files sort before its current one."""
+        """List the event files, oldest first. A day's full files sort before its current one."""
         return self._list_files(_SEGMENT)
 
     def _create(self, path: str) -> int:
         try:
             return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         except FileNotFoundError:
-            # A client of a node may have no folder for a database.
+            # The database's folder may not exist if a remote server is used.
             self.folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.folder.mkdir(mode=0o700, exist_ok=True)
             return os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -178,7 +177,7 @@ class ActivityRecord:
             os.close(handle)
 
     def _prune(self) -> None:
-        """Delete the files beyond the limits of age and size. The caller holds the lock."""
+        """Delete the files that exceed the age or size limit. The caller must hold the lock."""
         now, total = time.time(), SEGMENT_BYTES_MAX
         first_day = times.later(times.now(), seconds=-KEEP_DAYS * _DAY_SECONDS)[:10]
         for path in reversed(self._list_segments()):
@@ -196,20 +195,20 @@ class ActivityRecord:
                 self.unmark(kind, name)
 
     def _rewrite(self, change: _Change, is_affected: Callable[[bytes], bool]) -> None:
-        """Apply `change` to every event. The lock is released after each file, so that appends go on."""
+        """Apply `change` to every event. The lock is released after each file, so that appends can continue."""
         done: set[Path] = set()
         # The current file goes first. If it is renamed before its turn, the second pass finds it.
         for _ in range(2):
             for path in reversed([path for path in self._list_segments() if path not in done]):
                 done.add(path)
                 with self._lock(None), suppress(FileNotFoundError):
-                    (self.folder / _DRAFT).unlink(missing_ok=True)  # a crash may have left one, with ids
+                    (self.folder / _DRAFT).unlink(missing_ok=True)  # a draft left by a crash contains fact ids
                     if is_affected(path.read_bytes()):
                         self._rewrite_segment(path, change)
 
     def _rewrite_segment(self, path: Path, change: _Change) -> None:
         before, stat = path.read_bytes(), path.stat()
-        after = b"".join(b"\n" + _encode(kept) for event in decode_lines(before) if (kept := change(event)))
+        after = b"".join(b"\n" + _encode(changed) for event in decode_lines(before) if (changed := change(event)))
         if not after:
             path.unlink()
         elif after != before:
@@ -221,7 +220,7 @@ class ActivityRecord:
 
 
 def decode_lines(data: bytes) -> Iterator[RecordedEvent]:
-    """The events in some lines. Damaged lines are skipped."""
+    """Decode JSON lines into events, skipping damaged lines."""
     for line in data.split(b"\n"):
         try:
             event = _decode(line)
@@ -232,26 +231,26 @@ def decode_lines(data: bytes) -> Iterator[RecordedEvent]:
 
 
 def list_records(settings: Settings) -> list[ActivityRecord]:
-    """The records next to a database: its own, and those of the nodes that share its private file."""
-    beginning = f"{_name_shared_file(settings)}{_SUFFIX}"
+    """Return the database's activity record, and the records of the remote servers that share its private database."""
+    prefix = f"{_get_shared_db_name(settings)}{_SUFFIX}"
     try:
-        return [ActivityRecord(path) for path in settings.db.parent.iterdir() if _is_record(path, beginning)]
+        return [ActivityRecord(path) for path in settings.db.parent.iterdir() if _is_record(path, prefix)]
     except FileNotFoundError:
         return []
 
 
 def name_project_mark(client: str, project: str) -> str:
-    """The name of a mark that concerns a client in one project."""
-    return f"{client}.{_digest(project)}"
+    """Return the name of a mark that applies to a client in one project."""
+    return f"{client}.{_hash_text(project)}"
 
 
-def _is_record(path: Path, beginning: str) -> bool:
-    return path.name.startswith(beginning) and path.is_dir()
+def _is_record(path: Path, prefix: str) -> bool:
+    return path.name.startswith(prefix) and path.is_dir()
 
 
-def _name_shared_file(settings: Settings) -> str:
+def _get_shared_db_name(settings: Settings) -> str:
     return settings.db.stem if settings.is_private_file else settings.db.name
 
 
-def _digest(text: str) -> str:
+def _hash_text(text: str) -> str:
     return f"{zlib.crc32(text.encode(errors='replace')):08x}"

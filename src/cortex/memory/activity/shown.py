@@ -1,6 +1,6 @@
-"""Tell an independent statement from an echo: which facts was an agent shown?
+"""Lookup of the facts that an agent was shown, to distinguish an independent statement from an echo.
 
-Both functions read files, so call them outside the writer's transaction. In doubt, a fact counts as shown.
+Both functions read files, so call them outside the writer's transaction. If in doubt, a fact counts as shown.
 """
 
 import os
@@ -14,9 +14,9 @@ from cortex.settings import Settings
 
 
 def list_shown(settings: Settings, agent: str, fact_ids: Iterable[str]) -> set[str]:
-    """Those of the facts that a hook or a tool showed to the agent's client lately, or that the client changed.
+    """Return the `fact_ids` that the agent's client was recently shown by a hook or tool, or that it changed.
 
-    Any revision, session and project counts. If the record cannot be read, all facts are returned.
+    Any revision, session and project counts. If the record cannot be read, all ids are returned.
     """
     wanted = set(fact_ids)
     try:
@@ -32,11 +32,11 @@ def list_shown(settings: Settings, agent: str, fact_ids: Iterable[str]) -> set[s
 
 
 def can_tell(settings: Settings, agent: str, api_key: str | None = None) -> bool:
-    """Whether everything that hooks and tools show to the agent is recorded here.
+    """Check whether everything that hooks and tools show to the agent is recorded on this machine.
 
-    False with --no-keep, after an event was lost, and for an agent whose hooks run on another machine. `api_key` is
-    the id of the caller's API key, since hooks name no agent. Reads on the command line, in Python and over REST are
-    never recorded.
+    The result is False with --no-keep, after an event was lost, and for an agent whose hooks run on another machine.
+    `api_key` is the id of the caller's API key, which is needed because hooks name no agent. Reads on the command line,
+    in Python and over REST are never recorded.
     """
     record = ActivityRecord.locate(settings)
     try:
@@ -55,7 +55,7 @@ def can_tell(settings: Settings, agent: str, api_key: str | None = None) -> bool
 
 
 def _list_clients(segments: list[bytes], agent: str) -> set[str]:
-    """The client that the agent's name stands for, and those through which it has called tools."""
+    """Return the client implied by the agent's name, and the clients through which the agent has called tools."""
     clients = {name_client(agent)}
     field = f'","agent":"{agent}"'.encode()
     for data in segments:
@@ -65,11 +65,11 @@ def _list_clients(segments: list[bytes], agent: str) -> set[str]:
 
 
 def _find_lines(segments: list[bytes], text: str) -> Iterable[bytes]:
-    """The lines that contain a text, newest first. This is much faster than decoding all of them."""
+    """Yield the lines that contain `text`, newest first. This is much faster than decoding every line."""
     needle = text.encode()
     for data in reversed(segments):
         end = len(data)
-        while (found := data.rfind(needle, 0, end)) > 0:
-            end = max(0, data.rfind(b"\n", 0, found))
-            stop = data.find(b"\n", found)
+        while (position := data.rfind(needle, 0, end)) > 0:
+            end = max(0, data.rfind(b"\n", 0, position))
+            stop = data.find(b"\n", position)
             yield data[end : stop if stop >= 0 else None]

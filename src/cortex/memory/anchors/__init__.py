@@ -1,1 +1,1 @@
-"""The memory side of anchors: where a fact keeps them, which names its text mentions, and how they are shown."""
+"""The memory side of anchors: their storage in facts, code names mentioned in a text, and display."""

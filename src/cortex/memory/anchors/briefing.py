@@ -1,4 +1,4 @@
-"""What anchors add to a briefing: the state of each, and the facts about the code that the caller works on."""
+"""Anchors in a briefing: their states, and the facts about the code that the caller is working on."""
 
 from collections.abc import Sequence
 from itertools import takewhile
@@ -12,37 +12,36 @@ NEARBY_FACTS_MAX = 8
 
 
 class BriefingAnchors(Struct):
-    """Arranges the facts of a briefing, and collects in `anchored` those whose anchors need a check."""
+    """The anchor data of one briefing. `anchored` collects the facts whose anchors need a check."""
 
     states: stored.AnchorStates = {}
     nearby: Sequence[Fact] = ()
     anchored: list[Fact] = []
 
     def arrange(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
-        """The facts and those `nearby`, with their anchors' states."""
+        """Add the `nearby` facts, and attach the anchor states."""
         return self.attach_states(self.add_nearby(facts, apart))
 
     def add_nearby(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
-        """The facts, with those `nearby` after the leading pinned facts and preferences."""
+        """Insert the `nearby` facts after the leading pinned facts and preferences."""
         if not self.nearby:
             return facts
         leading = takewhile(lambda fact: (fact.pinned or fact.type == "preference") and fact.id not in apart, facts)
         return list({fact.id: fact for fact in (*leading, *self.nearby, *facts)}.values())
 
     def attach_states(self, facts: list[Fact]) -> list[Fact]:
-        """The facts with their anchors' states."""
         self.anchored = [fact for fact in facts if fact.meta and stored.META_KEY in fact.meta]
         return [stored.attach_states(fact, self.states) for fact in facts] if self.anchored else facts
 
 
 def choose_nearby(facts: Sequence[Fact], states: stored.AnchorStates) -> list[Fact]:
-    """The first few of the facts that have a record in `states`, unchanged."""
+    """Return up to NEARBY_FACTS_MAX facts that have an anchor in `states`, without attaching the states."""
     by_id = {fact.id: fact for fact in facts}
     return [by_id[fact.id] for fact in stored.select_citing(facts, states)[:NEARBY_FACTS_MAX]]
 
 
 def choose_mentioned(facts: Sequence[Fact], mentions: Sequence[str]) -> list[Fact]:
-    """The first few of the facts that cite a unit or file by one of these names."""
+    """Return up to NEARBY_FACTS_MAX facts that are anchored to a symbol or file named in `mentions`."""
 
     def is_mentioned(fact: Fact) -> bool:
         return any(

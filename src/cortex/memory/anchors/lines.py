@@ -9,7 +9,7 @@ _WORST_FIRST: tuple[AnchorState, ...] = ("gone", "stale", "unchecked", "moved", 
 
 
 def summarize_anchors(anchors: Sequence[Anchor], *, terse: bool = False) -> str:
-    """The anchor that most needs attention, for a fact's line; empty without anchors."""
+    """Describe the anchor in the worst state, for a fact's line. Return "" if there are no anchors."""
     if not anchors:
         return ""
     worst = min(anchors, key=lambda anchor: _WORST_FIRST.index(anchor.state))
@@ -17,10 +17,10 @@ def summarize_anchors(anchors: Sequence[Anchor], *, terse: bool = False) -> str:
 
 
 def format_anchors(anchors: Sequence[Anchor]) -> Iterator[str]:
-    """A line for each anchor, followed by its difference as quoted source."""
+    """Yield a line for each anchor, followed by its diff as quoted source."""
     for anchor in anchors:
         details = [anchor.line and f"line {anchor.line}", anchor.tree and f"tree {anchor.tree}", anchor.reason]
-        said = flatten("; ".join(str(detail) for detail in details if detail))
-        yield f"  anchor: {anchor.describe()}" + (f" ({said})" if said else "")
+        summary = flatten("; ".join(str(detail) for detail in details if detail))
+        yield f"  anchor: {anchor.describe()}" + (f" ({summary})" if summary else "")
         for line in (anchor.diff or "").expandtabs(4).splitlines():
             yield "    | " + "".join(char if char.isprintable() else " " for char in line)

@@ -1,4 +1,4 @@
-"""The words of a text that are written like names from code. A plain word never counts, whatever the code defines."""
+"""Detection of words that look like code identifiers. A plain word never counts, even if the code defines it."""
 
 import re
 
@@ -10,7 +10,7 @@ _CODE_SPELLING = re.compile(r"_|[a-z][A-Z]|\w\w(?:\.|::)[^\W\d]\w|\.\w+:[^\W\d]"
 
 
 def find_mentions(text: str) -> list[str]:
-    """Names such as `charge` in backticks, charge(), add_tax, addTax, Cart.total, cart.py and cart.py:total."""
+    """Find names such as `charge` in backticks, charge(), add_tax, addTax, Cart.total, cart.py and cart.py:total."""
     names = (
         name
         for opening, name, closing in _NAME.findall(text[:_SEARCHED_CHARS_MAX])

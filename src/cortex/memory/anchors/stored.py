@@ -1,4 +1,4 @@
-"""Anchors are stored under one key of a fact's `meta`. Answers add their state in `anchors`."""
+"""Storage of anchors under one key of a fact's `meta`. Responses add their states in the `anchors` field."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any, TypeAlias, TypeVar
@@ -24,7 +24,7 @@ _Records = Annotated[list[AnchorRecord], Meta(max_length=ANCHORS_MAX)]
 
 
 def read_records(meta: Mapping[str, Any] | None) -> list[AnchorRecord]:
-    """The records in a `meta`. Anything malformed under the key is ordinary data of the caller's."""
+    """Return the anchor records in `meta`. A malformed value under the key is treated as the caller's own data."""
     if not meta or META_KEY not in meta:
         return []
     try:
@@ -35,21 +35,21 @@ def read_records(meta: Mapping[str, Any] | None) -> list[AnchorRecord]:
 
 
 def write_records(meta: dict[str, Any] | None, records: Sequence[AnchorRecord]) -> dict[str, Any] | None:
-    """A `meta` with exactly these records."""
+    """Return `meta` with its anchor records replaced by `records`."""
     if records:
         return {**(meta or {}), META_KEY: msgspec.to_builtins(list(records))}
     return strip_records(meta)
 
 
 def strip_records(meta: dict[str, Any] | None) -> dict[str, Any] | None:
-    """A `meta` as its author gave it."""
+    """Return `meta` without its anchor records."""
     if meta and read_records(meta):
         return {name: item for name, item in meta.items() if name != META_KEY} or None
     return meta
 
 
 def summarize_records(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields of a fact for a person: the records in `meta` become a list of `anchors`, each with a short hash."""
+    """Prepare a fact's fields for display: the records in `meta` become a list of `anchors` with short hashes."""
     if not (records := read_records(fields.get("meta"))):
         return dict(fields)
     anchors = [f"{record.address} ({record.body_hash[:8]})" for record in records]
@@ -57,12 +57,12 @@ def summarize_records(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def collect_records(facts: Iterable[Fact]) -> list[AnchorRecord]:
-    """The distinct records of these facts."""
+    """Return the distinct anchor records of these facts."""
     return list(dict.fromkeys(record for fact in facts if fact.meta for record in read_records(fact.meta)))
 
 
 def attach_states(fact: F, states: AnchorStates) -> F:
-    """A fact with its `anchors`. Its `meta` stays whole, since voters recompute the digest from it."""
+    """Return the fact with `anchors` filled in. `meta` is unchanged, since voters recompute the digest from it."""
     if not (records := read_records(fact.meta)):
         return fact
     anchors = [states.get(record) or leave_unchecked(record, "not compared for this answer") for record in records]
@@ -70,7 +70,7 @@ def attach_states(fact: F, states: AnchorStates) -> F:
 
 
 def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
-    """The facts that have a record in `states`, each with only those anchors. Outdated ones come first."""
+    """Return the facts that have an anchor in `states`, each with only those anchors. Outdated facts come first."""
     selected = [
         structs.replace(fact, anchors=anchors)
         for fact in facts
@@ -80,22 +80,20 @@ def select_citing(facts: Iterable[Fact], states: AnchorStates) -> list[Fact]:
 
 
 def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
-    """The facts with anchors, the last changed first, with long texts cut as in a briefing."""
-    narrow, given = filters.condition()
+    """Return the facts that have anchors, most recently changed first. Long texts are truncated as in a briefing."""
+    filter_sql, filter_params = filters.condition()
     visible, bindings = view.condition()
-    read = (
-        f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = :id AND {narrow} AND {visible}"
-    )
+    read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
     facts: list[Fact] = []
     for row_id in sorted(_scan_rows(tx, filters), reverse=True):
-        facts += map(lookup.fact_of_row, tx.execute(read, {**given, **bindings, "id": row_id}))
+        facts += map(lookup.fact_of_row, tx.execute(read, {**filter_params, **bindings, "id": row_id}))
         if len(facts) == limit:
             break
     return facts
 
 
 def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | None = None) -> list[Fact]:
-    """The anchored facts that may be shown without being asked for: none that is false, faded or not vouched for.
+    """Return the anchored facts that may be shown unprompted, which excludes false, faded and unvouched facts.
 
     Faded facts do not count towards the `limit`.
     """
@@ -108,7 +106,7 @@ def find_unasked(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | N
 
 
 def _scan_rows(tx: Tx, filters: lookup.Filters) -> Iterable[int]:
-    """An index would need a new schema, which earlier versions refuse to open."""
+    """Yield the ids of revisions with anchors. An index would need a new schema, which older versions cannot open."""
     scan = f"""SELECT id FROM revision WHERE instr(meta, '"{META_KEY}"')"""
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     if numbers is None:

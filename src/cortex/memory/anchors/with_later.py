@@ -1,4 +1,4 @@
-"""The lines of facts that are shown beside code. An older fact follows its later ones, which need not cite any code."""
+"""Lines for facts that are shown next to code. A fact is preceded by its updates, even if they have no anchors."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -13,7 +13,7 @@ from cortex.memory.recall import fact_lines
 
 
 class FactLine(NamedTuple):
-    """A fact with its text as it is shown, and its line."""
+    """A fact, with its content shortened for display, and its formatted line."""
 
     fact: Fact
     text: str
@@ -22,14 +22,14 @@ class FactLine(NamedTuple):
 def group_lines(
     facts: Sequence[Fact], later: Mapping[str, Sequence[Fact]], now: datetime, chars_max: int | None = None
 ) -> Iterator[list[FactLine]]:
-    """For each fact, the lines of its later facts and then its own. Show a group completely or not at all.
+    """Yield a group for each fact: the lines of its later facts, then its own line.
 
-    A fact that is a later one of another appears only in that group.
+    Show a group completely or not at all. A fact that is listed as a later fact appears only in that group.
     """
     by_id = {fact.id: fact for fact in facts}
-    brought = {one.id for fact in facts for one in later.get(fact.id, ())}
+    later_ids = {one.id for fact in facts for one in later.get(fact.id, ())}
     for fact in facts:
-        if fact.id not in brought:
+        if fact.id not in later_ids:
             remark = f"later, on the same subject as {short(fact.id)}"
             lines = [_write_line(by_id.get(one.id, one), now, remark, chars_max) for one in later.get(fact.id, ())]
             yield [*lines, _write_line(fact, now, "", chars_max)]

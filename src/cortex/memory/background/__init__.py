@@ -1,1 +1,1 @@
-"""Finding by meaning: the embedder while it is open, and the work that follows each commit."""
+"""Semantic indexing: the embedder, and the background work that follows each commit."""

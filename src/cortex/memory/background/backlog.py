@@ -1,7 +1,7 @@
-"""The work that follows a commit, in small rounds: entities of new revisions, then vectors of passages and windows.
+"""Work that follows a commit, in small rounds: entity extraction, then embedding of passages and dialogue windows.
 
-A round reads what is pending, does the slow part outside any transaction, and writes what came of it. What changed
-meanwhile is left out, and is pending again or gone: rounds of several processes may overlap.
+A round reads pending tasks, does the slow part outside any transaction, and writes the results. It skips revisions that
+changed in between, which are then pending again or deleted. Rounds of several processes may therefore overlap.
 """
 
 import json
@@ -27,27 +27,27 @@ from cortex.retrieval.index import vector_store
 
 PENDING_LOOKED = 1_000
 EXTRACT_BATCH_BYTES = 64 << 10
-# A round takes no further text of one task once it has this many characters.
+# A round stops adding texts for a task once it has this many characters.
 ROUND_CHARS = 1 << 20
 
 
 def count_pending(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
-    """How many facts in reach are to be embedded still, alone or with their neighbours."""
-    return _pending(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach)
+    """Count the accessible facts whose passages or dialogue window still need embedding."""
+    return _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach)
 
 
 def has_few_pending(tx: Tx) -> bool:
-    """Whether one batch holds all that is to be embedded."""
-    return _pending(tx, (EMBED_PASSAGES, EMBED_WINDOW), EVERYWHERE, limits.EMBED_BATCH + 1) <= limits.EMBED_BATCH
+    """Check whether all pending embeddings fit in one batch."""
+    return _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), EVERYWHERE, limits.EMBED_BATCH + 1) <= limits.EMBED_BATCH
 
 
 def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAccess) -> tuple[int, bool]:
-    """How many facts of these projects (None: all in reach) are to be embedded still, and whether it is just these.
+    """Count the facts in `projects` (None: all accessible projects) that still need embedding.
 
-    Where more than PENDING_LOOKED are waiting, they are not looked at one by one: then all in reach are counted,
-    up to PENDING_COUNTED_MAX.
+    Also return whether the count is limited to `projects`. If more than PENDING_LOOKED facts are pending, they are not
+    inspected individually, and all accessible ones are counted, up to PENDING_COUNTED_MAX.
     """
-    total = _pending(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach, limits.PENDING_COUNTED_MAX)
+    total = _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), reach, limits.PENDING_COUNTED_MAX)
     if projects is None or not 0 < total <= PENDING_LOOKED:
         return total, projects is None or total == 0
     return integer(
@@ -60,7 +60,7 @@ def count_pending_in(tx: Tx, projects: tuple[str, ...] | None, reach: ProjectAcc
 
 
 def count_missed(tx: Tx) -> int:
-    """How many revisions have neither vectors nor are to be embedded: none, unless the file was altered."""
+    """Count the revisions that have no vectors and are not queued. This is 0 unless the database was altered."""
     return integer(
         tx,
         "SELECT count(*) FROM revision AS r WHERE NOT EXISTS"
@@ -71,11 +71,11 @@ def count_missed(tx: Tx) -> int:
 
 
 def count_unread(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
-    """How many revisions in reach are to be searched for entities still."""
-    return _pending(tx, (EXTRACT,), reach)
+    """Count the accessible revisions whose entities have not been extracted yet."""
+    return _count_tasks(tx, (EXTRACT,), reach)
 
 
-def _pending(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, most: int = -1) -> int:
+def _count_tasks(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, limit: int = -1) -> int:
     within, patterns = reach.condition("p.name")
     inside = (
         " AND EXISTS (SELECT 1 FROM revision AS r JOIN project AS p ON p.id = r.project_id"
@@ -83,42 +83,42 @@ def _pending(tx: Tx, tasks: tuple[int, ...], reach: ProjectAccess, most: int = -
         if reach.limited
         else ""
     )
-    # With ORDER BY the sorted runs are merged, and the limit ends the reading; DISTINCT would build a table of all.
+    # With ORDER BY, SQLite merges the sorted runs and stops at the limit. DISTINCT would build a table of all rows.
     runs = " UNION ".join(f"SELECT revision_id FROM pending WHERE task = {task}{inside}" for task in tasks)
-    return integer(tx, f"SELECT count(*) FROM ({runs} ORDER BY 1 LIMIT :most)", {**patterns, "most": most})
+    return integer(tx, f"SELECT count(*) FROM ({runs} ORDER BY 1 LIMIT :most)", {**patterns, "most": limit})
 
 
 def other_embedder(tx: Tx, name: str, dimension: int | None) -> str | None:
-    """The embedder that made the vectors of this file, where it is another than `name`, or gave another dimension."""
-    found = value(
+    """Return the embedder of the stored vectors if its name or dimension differs from the arguments, else None."""
+    stored_name = value(
         tx,
         "SELECT name FROM embedder AS e WHERE (name <> ? OR dimension <> ?)"
         " AND EXISTS (SELECT 1 FROM vector AS v WHERE v.embedder_id = e.id)",
         (name, dimension),
     )
-    return None if found is None else str(found)
+    return None if stored_name is None else str(stored_name)
 
 
 def embedder_of_vectors(tx: Tx) -> str | None:
-    """The embedder that made the vectors of this file; None where there are none."""
-    found = value(tx, "SELECT name FROM embedder WHERE id IN (SELECT embedder_id FROM vector LIMIT 1)")
-    return None if found is None else str(found)
+    """Return the name of the embedder that produced the stored vectors, or None if there are no vectors."""
+    stored_name = value(tx, "SELECT name FROM embedder WHERE id IN (SELECT embedder_id FROM vector LIMIT 1)")
+    return None if stored_name is None else str(stored_name)
 
 
 async def renew_outdated_graph(database: Database) -> None:
-    """Have all entities found again if earlier rules found them."""
+    """Queue all revisions for entity extraction if the graph was built with older rules."""
     if await database.read(tables.is_outdated):
         await database.write(derived_data.queue_outdated_graph)
 
 
-async def extract_entities(database: Database, most: int = limits.EXTRACT_BATCH) -> int:
-    """Find the entities of `most` revisions or fewer. Returns how many revisions that were."""
+async def extract_entities(database: Database, limit: int = limits.EXTRACT_BATCH) -> int:
+    """Extract the entities of up to `limit` revisions, and return the number of revisions processed."""
 
     def read(tx: Tx) -> list[int]:
         rows: list[Any] = tx.execute(
             "SELECT p.revision_id, octet_length(r.content) FROM pending AS p LEFT JOIN revision AS r"
             " ON r.id = p.revision_id WHERE p.task = ? ORDER BY p.revision_id LIMIT ?",
-            (EXTRACT, most),
+            (EXTRACT, limit),
         ).fetchall()
         chosen: list[int] = []
         size = 0
@@ -131,18 +131,18 @@ async def extract_entities(database: Database, most: int = limits.EXTRACT_BATCH)
 
     chosen = await database.read(read)
     if chosen:
-        found = await database.read(lambda tx: tables.find_entities(tx, chosen))
-        await database.write(lambda tx: derived_data.store_extracted(tx, chosen, found))
+        entities = await database.read(lambda tx: tables.find_entities(tx, chosen))
+        await database.write(lambda tx: derived_data.store_extracted(tx, chosen, entities))
     return len(chosen)
 
 
 def next_batch(
-    tx: Tx, but: Collection[tuple[int, int]] = (), *, bytes_max: int | None = None, most: int = limits.EMBED_BATCH
+    tx: Tx, excluded: Collection[tuple[int, int]] = (), *, bytes_max: int | None = None, most: int = limits.EMBED_BATCH
 ) -> list[EmbedTask]:
-    """Some of what is to be embedded: the newest, or where much is pending any, so that processes share the work.
+    """Choose up to `limit` revisions to embed for each task, normally the newest.
 
-    `but` are tasks and revisions that are left out, and so are contents of more than `bytes_max`. There are at
-    most `most` of each task.
+    In a large backlog the batch often starts at a random revision, so that processes share the work. The (task,
+    revision) pairs in `excluded` are skipped, and so are contents larger than `bytes_max`.
     """
     chosen: list[EmbedTask] = []
     for task in (EMBED_PASSAGES, EMBED_WINDOW):
@@ -150,10 +150,10 @@ def next_batch(
         low, high = span
         if high is None:
             continue
-        much = high - low > 4 * limits.EMBED_BATCH
-        pivot = random.randint(low, high) if much and random.random() < _SHARE else high  # noqa: S311
-        left_out = json.dumps([row_id for other, row_id in but if other == task])
-        rows: Any = tx.execute(_NEXT, (task, pivot, left_out, bytes_max, most))
+        is_large = high - low > 4 * limits.EMBED_BATCH
+        pivot = random.randint(low, high) if is_large and random.random() < _SHARE else high  # noqa: S311
+        excluded_ids = json.dumps([row_id for other, row_id in excluded if other == task])
+        rows: Any = tx.execute(_NEXT, (task, pivot, excluded_ids, bytes_max, most))
         chars = 0
         with closing(rows):
             for row_id, content, rev in rows:
@@ -168,12 +168,12 @@ _NEXT = (
     " WHERE p.task = ?1 AND p.revision_id <= ?2 AND p.revision_id NOT IN (SELECT value FROM json_each(?3))"
     " AND (?4 IS NULL OR octet_length(r.content) <= ?4) ORDER BY p.revision_id DESC LIMIT ?5"
 )
-# Asked for in one SELECT, min and max would read the whole backlog.
+# In a single SELECT, min and max would scan the entire backlog.
 _SPAN = (
     "SELECT (SELECT min(revision_id) FROM pending WHERE task = ?1),"
     " (SELECT max(revision_id) FROM pending WHERE task = ?1)"
 )
-# How often a process that has much to embed begins elsewhere than with the newest.
+# The probability that a batch from a large backlog starts at a random revision instead of the newest.
 _SHARE = 0.75
 
 
@@ -181,12 +181,12 @@ def _make_task(tx: Tx, task: int, row_id: int, content: str, rev: str) -> EmbedT
     if task == EMBED_PASSAGES:
         parts = [TextSpan(passages.text(content, span), *span) for span in passages.passages(content)]
         return EmbedTask(task, row_id, tuple(parts), rev)
-    whole = dialogue_windows.embedded_text(tx, row_id)
-    window = () if whole is None else (TextSpan(whole, 0, len(content)),)
-    return EmbedTask(task, row_id, window, _window_revs(tx, row_id))
+    window_text = dialogue_windows.embedded_text(tx, row_id)
+    window = () if window_text is None else (TextSpan(window_text, 0, len(content)),)
+    return EmbedTask(task, row_id, window, _read_window_revs(tx, row_id))
 
 
-def _window_revs(tx: Tx, row_id: int) -> Any:
+def _read_window_revs(tx: Tx, row_id: int) -> Any:
     return tx.execute(
         "SELECT r.rev, b.rev, a.rev FROM turn_window AS w JOIN revision AS r ON r.id = w.id"
         " LEFT JOIN revision AS b ON b.id = w.before_id LEFT JOIN revision AS a ON a.id = w.after_id WHERE w.id = ?",
@@ -194,45 +194,49 @@ def _window_revs(tx: Tx, row_id: int) -> Any:
     ).fetchone()
 
 
-def store_vectors(tx: Tx, name: str, made: Sequence[Vectored]) -> int:
-    """Store vectors of `embedder`, of what is still as it was read. Returns how many units are done.
+def store_vectors(tx: Tx, name: str, embedded: Sequence[Vectored]) -> int:
+    """Store the vectors of embedder `name`, skipping changed revisions. Return the number of tasks processed.
 
-    Raises Conflict where the file's vectors were made by another embedder: vectors of two cannot be compared.
+    Raises Conflict if the stored vectors come from another embedder, because the two kinds cannot be compared.
     """
-    dimension = next((len(rows[0][3]) for _, rows in made if rows), None)  # signed bytes: one for each number
+    dimension = next((len(rows[0][3]) for _, rows in embedded if rows), None)  # the codes have one byte per dimension
     other = other_embedder(tx, name, dimension)
     if other is not None:
-        made_by = f"the vectors of this file were made by {other}, not by {name} with {dimension} numbers"
-        raise Conflict(made_by, "`cortex embed` makes them anew")
-    for task in {unit.task for unit, _ in made}:
-        done = _still_wanted(tx, task, [one for one in made if one[0].task == task])
+        message = (
+            f"embedder mismatch: the stored vectors come from {other}, not from {name} with {dimension} dimensions"
+        )
+        raise Conflict(message, "run `cortex embed` to rebuild them")
+    for task in {unit.task for unit, _ in embedded}:
+        done = _select_still_pending(tx, task, [one for one in embedded if one[0].task == task])
         if dimension is not None and (vectors := {row_id: rows for row_id, rows in done.items() if rows}):
             vector_store.insert(tx, vector_store.embedder_id(tx, name, dimension), task, vectors)
             if task == EMBED_PASSAGES and name in weights.LINKS:
-                updates.queue_again(tx, list(vectors))  # they may have been linked by words meanwhile
+                updates.queue_again(tx, list(vectors))  # they may have been linked without vectors so far
         tx.execute(
             "DELETE FROM pending WHERE task = ? AND revision_id IN (SELECT value FROM json_each(?))",
             (task, json.dumps(list(done))),
         )
-    change_versions.mark_added_by(tx, [unit.revision_id for unit, _ in made])
-    return len(made)
+    change_versions.mark_added_by(tx, [unit.revision_id for unit, _ in embedded])
+    return len(embedded)
 
 
-def _still_wanted(tx: Tx, task: int, made: Sequence[Vectored]) -> dict[int, list[Any]]:
-    """The vectors by revision, without those that another process stored or whose texts changed meanwhile."""
+def _select_still_pending(tx: Tx, task: int, embedded: Sequence[Vectored]) -> dict[int, list[Any]]:
+    """Return the vectors by revision, except those that another process has stored or whose text has changed."""
     rows: Any = tx.execute(
         "SELECT r.id, r.rev FROM pending AS p CROSS JOIN revision AS r ON r.id = p.revision_id"
         " WHERE p.task = ? AND p.revision_id IN (SELECT value FROM json_each(?))",
-        (task, json.dumps([unit.revision_id for unit, _ in made])),
+        (task, json.dumps([unit.revision_id for unit, _ in embedded])),
     ).fetchall()
-    states = dict(rows) if task == EMBED_PASSAGES else {row_id: _window_revs(tx, row_id) for row_id, _ in rows}
+    states = dict(rows) if task == EMBED_PASSAGES else {row_id: _read_window_revs(tx, row_id) for row_id, _ in rows}
     return {
-        unit.revision_id: vectors for unit, vectors in made if not vectors or states.get(unit.revision_id) == unit.state
+        unit.revision_id: vectors
+        for unit, vectors in embedded
+        if not vectors or states.get(unit.revision_id) == unit.state
     }
 
 
 def delete_other_vectors(tx: Tx, name: str, dimension: int | None) -> None:
-    """Delete the vectors of every embedder but `name` with this dimension; their revisions are pending again."""
+    """Delete the vectors of every embedder except `name` with this dimension, and queue their revisions again."""
     others = tx.execute("SELECT id FROM embedder WHERE name <> ? OR dimension <> ?", (name, dimension)).fetchall()
     for (number,) in others:
         vector_store.forget_embedder(tx, number)

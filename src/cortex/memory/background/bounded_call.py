@@ -1,4 +1,4 @@
-"""Running what may never return in a thread of its own, which nothing waits for at the end of the process."""
+"""Calls that may hang, run in daemon threads so that they cannot block the exit of the process."""
 
 import asyncio
 import contextvars
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class _Slots:
-    """Room for so many at once; who waits for it, on whatever event loop, is let in in turn."""
+    """A first-in, first-out semaphore that works across event loops."""
 
     def __init__(self, count: int) -> None:
         self._free = count
@@ -27,7 +27,7 @@ class _Slots:
         self._waiting: deque[asyncio.Future[None]] = deque()
 
     async def take(self, seconds: float) -> None:
-        """Raises TimeoutError where there is no room within `seconds`."""
+        """Take a slot. Raises TimeoutError if none is free within `seconds`."""
         with self._lock:
             if self._free:
                 self._free -= 1
@@ -38,35 +38,35 @@ class _Slots:
             await asyncio.wait_for(asyncio.shield(turn), seconds)
         except BaseException:
             with self._lock:
-                given = turn not in self._waiting
-                if not given:
+                was_granted = turn not in self._waiting
+                if not was_granted:
                     self._waiting.remove(turn)
-            if given:
-                self.give()
+            if was_granted:
+                self.release()
             raise
 
-    def give(self) -> None:
-        """Make room for the next. May be called from any thread."""
+    def release(self) -> None:
+        """Pass the slot to the next waiter, or free it. May be called from any thread."""
         with self._lock:
             while self._waiting:
                 turn = self._waiting.popleft()
                 try:
                     turn.get_loop().call_soon_threadsafe(turn.set_result, None)
                 except RuntimeError:
-                    continue  # its loop has ended, and with it whoever waited
+                    continue  # the waiter's event loop is closed
                 return
             self._free += 1
 
 
 _slots = _Slots(APART_MAX)
-# Where threads that are free wait for their next work: starting a new one costs a search a thirtieth.
+# The inboxes of idle threads. Starting a new thread for each call would slow a search by about 3%.
 _idle: list[SimpleQueue[Callable[[], None]]] = []
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_idle.clear)  # a fork takes no threads along
+    os.register_at_fork(after_in_child=_idle.clear)  # threads do not survive a fork
 
 
-def _begin(work: Callable[[], None]) -> None:
-    """Do `work` on a thread that is free, or on a new one."""
+def _submit(work: Callable[[], None]) -> None:
+    """Run `work` on an idle thread, or on a new one."""
     try:
         inbox = _idle.pop()
     except IndexError:
@@ -82,29 +82,29 @@ def _serve(inbox: "SimpleQueue[Callable[[], None]]") -> None:
 
 
 async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) -> T:
-    """What `run` returns or raises. Raises Unavailable after `seconds`, or where so many run so long already.
+    """Call `run` in a daemon thread. Raises Unavailable after `seconds`, or if all threads stay busy.
 
-    Not the event loop's own threads: a process waits for those when it ends.
+    The event loop's executor is not used, because the process waits for its threads at exit.
     """
     try:
         await _slots.take(APART_WAIT_SECONDS if seconds is None else seconds)
     except TimeoutError:
-        told = f"{APART_MAX} texts are being embedded already"
-        raise Unavailable(told, "try again", retry_after_ms=100) from None
+        message = f"the embedder is busy: {APART_MAX} calls are already running"
+        raise Unavailable(message, "try again", retry_after_ms=100) from None
     future: Future[T] = Future()
-    # So that what is logged and traced there belongs to the request.
-    around = contextvars.copy_context()
+    # Copy the context, so that the thread's logs and traces are attributed to the request.
+    context = contextvars.copy_context()
 
     def work() -> None:
         try:
-            future.set_result(around.run(run))
-        except BaseException as error:  # noqa: BLE001 - whatever it is, it is told to the caller
+            future.set_result(context.run(run))
+        except BaseException as error:  # noqa: BLE001  # the future passes it on to the caller
             future.set_exception(error)
         finally:
-            _slots.give()
+            _slots.release()
 
     future.set_running_or_notify_cancel()
-    _begin(work)
+    _submit(work)
     try:
         return await asyncio.wait_for(asyncio.wrap_future(future), seconds)
     except TimeoutError:

@@ -1,4 +1,4 @@
-"""Texts to vectors: what is pending as it was read, the slow part, and what of it is kept."""
+"""Embedding of a batch of pending tasks, outside any transaction."""
 
 import importlib
 from collections.abc import Callable, Iterator, Sequence
@@ -12,7 +12,7 @@ from cortex.memory.background.embedder_handle import EmbedderHandle
 
 
 class TextSpan(Struct, frozen=True):
-    """A text to be embedded, and the span of the content that it stands for, in characters."""
+    """A text to embed, and the range of characters in the fact's content that it represents."""
 
     text: str
     start: int
@@ -20,9 +20,9 @@ class TextSpan(Struct, frozen=True):
 
 
 class EmbedTask(Struct, frozen=True):
-    """One pending task: a revision's passages, or its window as it was when it was read.
+    """A pending embedding of a revision's passages or of its dialogue window.
 
-    `state` names the revisions that it is made from by their `rev`: the number of a deleted row is given again.
+    `state` identifies the source revisions by their `rev`, because SQLite reuses the ids of deleted rows.
     """
 
     task: int
@@ -31,57 +31,59 @@ class EmbedTask(Struct, frozen=True):
     state: Any
 
 
-# A unit with its vectors as rows hold them: start, end, scale, codes.
+# A task with its vectors in the stored form: start, end, scale, codes.
 Vectored = tuple[EmbedTask, list[Any]]
 
 
 class EmbedResult(Struct, frozen=True):
-    """What came of some units: those with their vectors, and those whose texts the embedder does not take."""
+    """The outcome of a batch: the embedded tasks, and the tasks whose texts the embedder rejected."""
 
     done: list[Vectored]
     refused: list[tuple[EmbedTask, CortexError]]
 
 
 def embed_tasks(units: Sequence[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool]) -> EmbedResult:
-    """The vectors of each unit's parts, short ones first. Ends early, with fewer units, once `stopped` says so.
+    """Embed the tasks, shortest first. Return early with fewer results once `stopped` returns True.
 
-    Where the embedder fails but answers a plain text, one of the texts is what it does not take: each unit is tried for
-    itself. Raises the embedder's error where nothing was made and it does not answer at all.
+    If a group fails but the embedder handles a test text, one of the texts is at fault, and each task is retried
+    separately. Raises the embedder's error if the embedder is down and nothing was embedded.
     """
-    made = EmbedResult([], [])
-    for group in _groups(sorted(units, key=lambda unit: len(unit.parts))):
+    result = EmbedResult([], [])
+    for group in _split_into_groups(sorted(units, key=lambda unit: len(unit.parts))):
         if stopped():
             break
         try:
-            made.done.extend(_together(group, embedder, stopped))
+            result.done.extend(_embed_group(group, embedder, stopped))
         except CortexError:
-            if not _singly(group, embedder, stopped, made):
+            if not _embed_one_by_one(group, embedder, stopped, result):
                 break
-    return made
+    return result
 
 
-def _singly(group: list[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool], made: EmbedResult) -> bool:
-    """Try units one by one. False where the embedder is down and something was made before; then that is kept."""
+def _embed_one_by_one(
+    group: list[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool], result: EmbedResult
+) -> bool:
+    """Add the outcome of each task to `result`. Return False if stopped, or if the embedder went down partway."""
     for unit in group:
         if stopped():
             return False
         error = embedder.failure()
         if error is not None:
-            if made.done or made.refused:
+            if result.done or result.refused:
                 return False
             raise error
         try:
-            made.done.extend(_together([unit], embedder, stopped))
+            result.done.extend(_embed_group([unit], embedder, stopped))
         except CortexError as refusal:
-            made.refused.append((unit, refusal))
-    down = embedder.failure()
-    if down is not None and not made.done:
-        raise down
-    return down is None
+            result.refused.append((unit, refusal))
+    outage = embedder.failure()
+    if outage is not None and not result.done:
+        raise outage
+    return outage is None
 
 
-def _groups(units: Sequence[EmbedTask]) -> Iterator[list[EmbedTask]]:
-    """Units that go to the embedder together: EMBED_BATCH texts, or one long unit."""
+def _split_into_groups(units: Sequence[EmbedTask]) -> Iterator[list[EmbedTask]]:
+    """Yield the tasks for each call of the embedder: up to EMBED_BATCH texts, or one long task."""
     group: list[EmbedTask] = []
     texts = 0
     for unit in units:
@@ -94,16 +96,16 @@ def _groups(units: Sequence[EmbedTask]) -> Iterator[list[EmbedTask]]:
         yield group
 
 
-def _together(units: list[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool]) -> list[Vectored]:
+def _embed_group(units: list[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool]) -> list[Vectored]:
     quantise = importlib.import_module("cortex.retrieval.index.vector_segments").quantise
     parts = [part for unit in units for part in unit.parts]
     rows: list[Any] = []
     for at in range(0, len(parts), limits.EMBED_BATCH):
         if stopped():
             return []
-        these = parts[at : at + limits.EMBED_BATCH]
-        found = quantise(embedder.vectors_reusing_queries([part.text for part in these]))
-        rows += [(part.start, part.end, *one) for part, one in zip(these, found, strict=True)]
+        batch = parts[at : at + limits.EMBED_BATCH]
+        quantised = quantise(embedder.vectors_reusing_queries([part.text for part in batch]))
+        rows += [(part.start, part.end, *one) for part, one in zip(batch, quantised, strict=True)]
     done: list[Vectored] = []
     for unit in units:
         done.append((unit, rows[: len(unit.parts)]))

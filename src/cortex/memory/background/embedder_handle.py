@@ -1,4 +1,4 @@
-"""The embedder of a process: opened when first needed, left alone for a while after it failed."""
+"""The process's embedder, which is opened on first use and paused after a failure."""
 
 import importlib
 import threading
@@ -23,137 +23,137 @@ _REUSE_WAIT_SECONDS = 0.5
 
 
 class EmbedderHandle:
-    """One embedder for all threads. `given` is used instead of what the settings choose."""
+    """One embedder shared by all threads. The `embedder` argument overrides the one in the settings."""
 
-    def __init__(self, settings: Settings, given: "Embedder | None" = None) -> None:
+    def __init__(self, settings: Settings, embedder: "Embedder | None" = None) -> None:
         self._settings = settings
-        self._embedder = given
-        self._in_process = given is not None or settings.embedder_kind == "local"
-        self._named = None if given is None else str(_protocol().check_name(given))
-        self._opening = threading.Lock()
-        self._failed: CortexError | None = None
-        # Words alone find a good deal, so that nobody waits for an embedder a second time.
+        self._embedder = embedder
+        self._in_process = embedder is not None or settings.embedder_kind == "local"
+        self._name = None if embedder is None else str(_import_protocol().check_name(embedder))
+        self._open_lock = threading.Lock()
+        self._last_error: CortexError | None = None
+        # Full-text search is a good fallback, so one failure is enough to stop waiting for the embedder.
         self.breaker = Breaker(failures=1, pause_seconds=1, pause_seconds_max=limits.EMBEDDER_PAUSE_SECONDS_MAX)
         self._dimension: int | None = None
         self._queries: OrderedDict[str, Any] = OrderedDict()
-        self._under_way: dict[str, threading.Event] = {}
-        # How many queries had to be embedded.
+        self._in_flight: dict[str, threading.Event] = {}
+        # The number of queries that missed the cache and were embedded.
         self.questions = 0
-        self._remembering = threading.Lock()
+        self._queries_lock = threading.Lock()
 
     @property
     def name(self) -> str | None:
-        """What the embedder calls itself; None where there is none."""
-        return self._named or choose.embedder_name(self._settings)
+        """The embedder's name, or None if there is no embedder."""
+        return self._name or choose.embedder_name(self._settings)
 
     def unavailable_reason(self) -> str | None:
-        """Why nothing can be embedded now, in one sentence; None where it can, as far as is known. Cheap."""
-        if self._failed is not None and self.breaker.state == "open":
-            return str(self._failed)
-        return self.lacking_for_good()
+        """Return why nothing can be embedded right now, or None if no problem is known. This check is cheap."""
+        if self._last_error is not None and self.breaker.state == "open":
+            return str(self._last_error)
+        return self.explain_absence()
 
-    def lacking_for_good(self) -> str | None:
-        """Why there is no embedder, where that lasts until somebody changes it: no model, or none wanted."""
+    def explain_absence(self) -> str | None:
+        """Return why there is no embedder (the model is missing, or embedding is turned off), or None."""
         return None if self._embedder is not None else choose.why_unavailable(self._settings)
 
     @property
     def absent(self) -> bool:
-        """Whether there is no embedder, until somebody changes that."""
-        return self.lacking_for_good() is not None
+        """True if the model is missing or embedding is turned off."""
+        return self.explain_absence() is not None
 
     @property
     def loaded(self) -> bool:
-        """Whether a model is in this process's memory and ready to embed. Never true of a server behind HTTP."""
-        return self._in_process and self._embedder is not None and self._failed is None
+        """True if a model is loaded in this process and ready. Always False for an HTTP embedder."""
+        return self._in_process and self._embedder is not None and self._last_error is None
 
     @property
     def unwanted(self) -> bool:
-        """Whether the settings say that there is to be none."""
+        """True if the settings turn embedding off."""
         return self._embedder is None and self._settings.embedder_kind == "none"
 
     @property
     def dimension(self) -> int | None:
-        """How many numbers its vectors have; None until the first."""
+        """The length of the vectors, or None before the first text is embedded."""
         return self._dimension
 
     def vectors(self, texts: Sequence[str]) -> "Vectors":
-        """The vectors of texts. Blocks; raises a CortexError where the embedder cannot be had or fails."""
-        if self._failed is not None and not self.breaker.allows():
-            raise self._failed
+        """Embed the texts, blocking. Raises a CortexError if the embedder is unavailable or fails."""
+        if self._last_error is not None and not self.breaker.allows():
+            raise self._last_error
         try:
-            embedder = self._opened()
-            begun = time.perf_counter()
+            embedder = self._open_embedder()
+            started = time.perf_counter()
             with tracing.span("embedder.embed", texts=len(texts)):
-                found: Vectors = _protocol().embed_texts(embedder, texts)
-            metrics.EMBEDDING_SECONDS.labels().observe(time.perf_counter() - begun)
-            self._check_dimension(found.shape[1])
+                embeddings: Vectors = _import_protocol().embed_texts(embedder, texts)
+            metrics.EMBEDDING_SECONDS.labels().observe(time.perf_counter() - started)
+            self._check_dimension(embeddings.shape[1])
         except CortexError as error:
             self._pause(error)
             raise
-        self._failed = None
+        self._last_error = None
         self.breaker.succeeded()
-        return found
+        return embeddings
 
     def vectors_reusing_queries(self, texts: Sequence[str]) -> "Vectors":
-        """As `vectors`. The reply to a store has embedded the fact as a query already, and that is not done twice."""
-        for under_way in filter(None, map(self._under_way.get, texts)):
-            under_way.wait(_REUSE_WAIT_SECONDS)
-        with self._remembering:
-            known = {text: self._queries[text] for text in texts if text in self._queries}
-        if not known:
+        """Embed the texts, reusing cached query vectors. Storing a fact has already embedded its text as a query."""
+        for in_flight in filter(None, map(self._in_flight.get, texts)):
+            in_flight.wait(_REUSE_WAIT_SECONDS)
+        with self._queries_lock:
+            cached = {text: self._queries[text] for text in texts if text in self._queries}
+        if not cached:
             return self.vectors(texts)
-        if missing := [text for text in texts if text not in known]:
-            known |= zip(missing, self.vectors(missing), strict=True)
-        stacked: Vectors = importlib.import_module("numpy").stack([known[text] for text in texts])
+        if missing := [text for text in texts if text not in cached]:
+            cached |= zip(missing, self.vectors(missing), strict=True)
+        stacked: Vectors = importlib.import_module("numpy").stack([cached[text] for text in texts])
         return stacked
 
     async def query(self, text: str) -> Any:
-        """The vector of one query; the last QUERY_VECTORS_MAX are remembered.
+        """Return the vector of a query. The last QUERY_VECTORS_MAX vectors are cached.
 
-        Raises Unavailable also where there is no answer within the setting `embedder.timeout_ms`.
+        Raises Unavailable if the embedder fails or takes longer than the setting `embedder.timeout_ms`.
         """
-        with self._remembering:
-            known = self._queries.get(text)
-            if known is not None:
+        with self._queries_lock:
+            cached = self._queries.get(text)
+            if cached is not None:
                 self._queries.move_to_end(text)
-                return known
+                return cached
             self.questions += 1
-        self._under_way[text] = done = threading.Event()
+        self._in_flight[text] = done = threading.Event()
         try:
-            found = (await self.embed_in_thread([text]))[0]
+            vector = (await self.embed_in_thread([text]))[0]
             if len(text) <= QUERY_REMEMBERED_CHARS_MAX:
-                with self._remembering:
-                    self._queries[text] = found
+                with self._queries_lock:
+                    self._queries[text] = vector
                     while len(self._queries) > QUERY_VECTORS_MAX:
                         self._queries.popitem(last=False)
-            return found
+            return vector
         finally:
-            self._under_way.pop(text, None)
+            self._in_flight.pop(text, None)
             done.set()
 
     async def embed_in_thread(self, texts: Sequence[str]) -> "Vectors":
-        """As `vectors`, off the event loop and within the time that the settings give."""
+        """Embed the texts off the event loop, within the configured timeout."""
         try:
             return await call_with_timeout(lambda: self.vectors(texts), self._settings.embedder_timeout_ms / 1000)
         except Unavailable as error:
-            if self._failed is None and error.retry_after_ms is None:
+            if self._last_error is None and error.retry_after_ms is None:
                 self._pause(error)
             raise
 
     def _pause(self, error: CortexError) -> None:
-        """Leave an embedder that failed alone, twice as long each time."""
+        """Pause a failed embedder. The pause doubles with each failure."""
         self.breaker.failed()
-        self._failed = error
+        self._last_error = error
 
-    def _check_dimension(self, found: int) -> None:
-        if self._dimension not in {None, found}:
-            said = f"the embedder {self.name} returned vectors of {found} numbers, and of {self._dimension} before"
-            raise Unavailable(said, "mend or replace it: docs/model.md")
-        self._dimension = found
+    def _check_dimension(self, dimension: int) -> None:
+        if self._dimension not in {None, dimension}:
+            message = f"the embedder {self.name} changed its vector dimension from {self._dimension} to {dimension}"
+            raise Unavailable(message, "fix or replace the embedder; see docs/model.md")
+        self._dimension = dimension
 
     def failure(self) -> CortexError | None:
-        """Why the embedder does not answer a plain text now; None where it does, whatever it refused before."""
-        self._failed = None
+        """Embed a test text, ignoring any pause. Return the error, or None if the embedder works."""
+        self._last_error = None
         try:
             self.vectors(["is there an embedder?"])
         except CortexError as error:
@@ -162,33 +162,33 @@ class EmbedderHandle:
 
     @property
     def paused(self) -> bool:
-        """Whether the embedder failed last and is left alone for a while."""
-        return self._failed is not None
+        """True if the last call of the embedder failed."""
+        return self._last_error is not None
 
     @property
     def retry_after_seconds(self) -> float:
-        """How long until a server that asked for a pause is asked again; 0 where none did."""
+        """The time until a rate-limited embedding server is called again, or 0 if it has not asked for a pause."""
         pause: float = getattr(self._embedder, "retry_after_seconds", 0.0)
         return max(pause, (self.breaker.left_ms + 1) / 1000) if pause else 0.0
 
     def knows_words(self, text: str) -> bool:
-        """False where the loaded local model reads `text` as fragments; True for any other embedder. Loads nothing."""
+        """Return False if the loaded local model splits `text` into word fragments, else True. Never loads a model."""
         knows = getattr(self._embedder, "knows_words", None)
         return knows is None or bool(knows(text))
 
     def forget_queries(self) -> None:
-        """Remember no query: one may have quoted what was forgotten."""
-        with self._remembering:
+        """Clear the query cache, because a query may have quoted a forgotten fact."""
+        with self._queries_lock:
             self._queries.clear()
 
-    def _opened(self) -> "Embedder":
-        with self._opening:
+    def _open_embedder(self) -> "Embedder":
+        with self._open_lock:
             if self._embedder is None:
                 self._embedder = choose.open_embedder(self._settings)
-                self._named = str(_protocol().check_name(self._embedder))
+                self._name = str(_import_protocol().check_name(self._embedder))
             return self._embedder
 
 
-def _protocol() -> Any:
-    """The module that knows what an embedder is: it imports NumPy, which not every process needs."""
+def _import_protocol() -> Any:
+    """Import the embedder protocol lazily. It loads NumPy, which not every process needs."""
     return importlib.import_module("cortex.retrieval.embed.embedder")

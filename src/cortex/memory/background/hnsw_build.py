@@ -1,4 +1,4 @@
-"""Making the graphs beside a file that has very many vectors, in a thread of its own: it takes minutes."""
+"""A thread that builds HNSW graphs in sidecar files for a database with many vectors. A build takes minutes."""
 
 import asyncio
 import time
@@ -14,58 +14,62 @@ from cortex.retrieval.index import hnsw
 if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
-# After a graph was made, since forgetting a fact takes it away.
+# The pause after a build. Forgetting a fact deletes the graphs, which could otherwise cause constant rebuilds.
 SIDECAR_PAUSE_SECONDS = 600
 
 
 class HnswBuilder:
-    """For one open file. `index` opens its vectors; where there are fewer than `least` (0: ever) nothing is made."""
+    """The graph builder of one database. It builds nothing below `vectors_min` vectors, or if that is 0."""
 
     def __init__(
-        self, database: Database, index: Callable[[], "VectorIndex"], least: int, failed: Callable[[Exception], None]
+        self,
+        database: Database,
+        index: Callable[[], "VectorIndex"],
+        vectors_min: int,
+        on_error: Callable[[Exception], None],
     ) -> None:
         self._database = database
         self._index = index
-        self._least = least
-        self._worker = Worker(self._once, failed, lambda: False)
-        self._making = False
-        self._rests_until = 0.0
+        self._vectors_min = vectors_min
+        self._worker = Worker(self._run_round, on_error, lambda: False)
+        self._is_building = False
+        self._paused_until = 0.0
 
     def begin(self) -> None:
-        """Let the thread look whether something is to be made."""
-        if self._least and time.monotonic() >= self._rests_until:
+        """Wake the thread to check whether a graph needs building."""
+        if self._vectors_min and time.monotonic() >= self._paused_until:
             self._worker.wake()
 
     async def run(self, stopped: Callable[[], bool], progress: Progress = silent) -> int:
-        """Make what is due, now and here. Returns how many graphs were made.
+        """Build the graphs that are due in the caller's task, and return how many were built.
 
-        Raises Unavailable where one cannot be written.
+        Raises Unavailable if a graph cannot be written.
         """
-        if self._making or not await self._wanted():
+        if self._is_building or not await self._may_need_graphs():
             return 0
-        self._making = True
+        self._is_building = True
         try:
-            made = [await self._made(kind, stopped, progress) for kind in hnsw.KINDS]
+            built = [await self._build_graph(kind, stopped, progress) for kind in hnsw.KINDS]
         finally:
-            self._making = False
-        return sum(made)
+            self._is_building = False
+        return sum(built)
 
     def close(self) -> None:
-        """End the thread."""
+        """Stop the thread."""
         self._worker.stop()
 
-    async def _once(self) -> bool:
+    async def _run_round(self) -> bool:
         if await self.run(lambda: self._worker.stopped):
-            self._rests_until = time.monotonic() + SIDECAR_PAUSE_SECONDS
+            self._paused_until = time.monotonic() + SIDECAR_PAUSE_SECONDS
         return False
 
-    async def _wanted(self) -> bool:
-        """A glance: whether the file ever had as many vectors, and may have files beside it."""
-        if not self._least or not self._database.writable or not hnsw.is_installed():
+    async def _may_need_graphs(self) -> bool:
+        """Check cheaply whether the database ever had enough vectors, and whether graphs can be built for it."""
+        if not self._vectors_min or not self._database.writable or not hnsw.is_installed():
             return False
-        return await self._database.read(_highest) >= self._least
+        return await self._database.read(_read_max_vector_id) >= self._vectors_min
 
-    async def _made(self, kind: int, stopped: Callable[[], bool], progress: Progress) -> bool:
+    async def _build_graph(self, kind: int, stopped: Callable[[], bool], progress: Progress) -> bool:
         index = self._index()
         source = await self._database.read(lambda tx: index.sidecar_source(tx, kind))
         if source is None:
@@ -80,5 +84,5 @@ class HnswBuilder:
             build.end()
 
 
-def _highest(tx: Tx) -> int:
+def _read_max_vector_id(tx: Tx) -> int:
     return integer(tx, "SELECT coalesce(max(id), 0) FROM vector")

@@ -1,4 +1,4 @@
-"""When facts are linked: after a pause in the stores, before a search that would miss a link, and at the end."""
+"""Scheduling of fact linking: after a pause in writes, before a search that would miss a link, and on close."""
 
 import asyncio
 import threading
@@ -11,64 +11,65 @@ from cortex.errors import CortexError
 from cortex.memory.background.linker import BULK_FACTS, ROUND_FACTS, Linker
 from cortex.memory.background.worker import Worker
 
-# Facts are linked once no request came for this long, so that a run of stores is linked in one round. Under a steady
-# load there is still a round after QUIET_WAIT_SECONDS_MAX.
+# Facts are linked once no request has arrived for this long, so that a burst of writes is linked in one round. Under
+# steady load a round still runs after QUIET_WAIT_SECONDS_MAX.
 QUIET_SECONDS = 0.1
 QUIET_WAIT_SECONDS_MAX = 5
-# A round costs about as much as a store, so most processes wait longer for one, or until a read needs it.
+# A round costs about as much as storing a fact, so most processes wait this long, unless a read needs the links.
 IDLE_SECONDS = 1
-# A round of a large backlog holds the interpreter for a while, so it needs a longer pause before it.
+# A round on a large backlog holds the GIL for a while, so it waits for a longer pause.
 BACKLOG_QUIET_SECONDS = 2
 BACKLOG_WAIT_SECONDS_MAX = 60
-# Python keeps most of the memory that a round took. Rounds of this size save 10 MB, and take a third longer in all.
+# Python retains most of the memory that a round allocates. Rounds of this size save 10 MB but are a third slower.
 SMALL_ROUND_FACTS = 64
 CLOSE_SECONDS_MAX = 2
-# How long a search waits for the vectors of facts that were just stored, and again for their links.
+# The time that a search waits for the vectors of newly stored facts, and then again for their links.
 LINK_BEFORE_READ_SECONDS = 0.5
-# An import spends this share of its time for embedding on links. The rest of a large one is linked in the background.
+# An import links facts for this fraction of the time that it spent embedding. The rest is linked in the background.
 LINK_SHARE = 0.05
 
 
 class LinkThread:
-    """Runs the rounds of a linker in the background. `asked` counts requests, and `hindered` says not to work now.
+    """The background thread that runs a linker's rounds.
 
-    In the first pause after bulk work it gives the freed memory back to the system.
+    No round runs while `is_blocked` returns True. In the first pause after bulk work, the thread returns freed memory
+    to the operating system.
     """
 
     def __init__(
         self,
         linker: Linker,
-        failed: Callable[[Exception], None],
-        asked: Callable[[], int],
-        hindered: Callable[[], bool],
+        on_error: Callable[[Exception], None],
+        count_requests: Callable[[], int],
+        is_blocked: Callable[[], bool],
     ) -> None:
-        self._linker, self._asked, self._hindered = linker, asked, hindered
-        self._worker = Worker(self._run_round, failed, lambda: False)
+        self._linker, self._count_requests, self._is_blocked = linker, count_requests, is_blocked
+        self._worker = Worker(self._run_round, on_error, lambda: False)
         self._stopping = threading.Event()
         self._waking = threading.Lock()
         self._woken = False
         self._woken_at = 0.0
-        # Whether the next round waits only for QUIET_SECONDS.
+        # If this returns True, the next round waits only for QUIET_SECONDS.
         self.is_eager: Callable[[], bool] = lambda: False
-        # Whether rounds are kept to SMALL_ROUND_FACTS.
+        # If this returns True, rounds are limited to SMALL_ROUND_FACTS.
         self.saves_memory: Callable[[], bool] = lambda: False
-        # Set for as long as a read waits: a wake during one round makes that read wait for the next round too.
+        # Stays set while a read waits, because a wake during one round makes that read wait for the next round too.
         self._hurried = threading.Event()
         self._readers: set[object] = set()
         self._caught_up = threading.Event()
         self._caught_up.set()
-        # The count of requests, and since when it has been that.
+        # The last request count, and the time at which it was first seen.
         self._quiet = -1, time.monotonic()
 
     def wake(self) -> None:
-        """Facts may be waiting."""
+        """Signal that facts may be waiting to be linked."""
         with self._waking:
             self._caught_up.clear()
             self._woken, self._woken_at = True, time.monotonic()
         self._worker.wake()
 
     async def hurry(self, *, during_stores: bool = False) -> None:
-        """Start the next round now and wait briefly for it. In a run of stores that needs `during_stores`."""
+        """Start the next round now and wait briefly for it. In a burst of writes, do so only if `during_stores`."""
         is_storing = time.monotonic() - self._woken_at < QUIET_SECONDS
         if self._caught_up.is_set() or self._stopping.is_set() or (is_storing and not during_stores):
             return
@@ -82,7 +83,7 @@ class LinkThread:
                 self._hurried.clear()
 
     def stop(self) -> None:
-        """End after the round under way."""
+        """Stop after the current round."""
         self._stopping.set()
         self._hurried.set()
         self._worker.stop()
@@ -93,7 +94,7 @@ class LinkThread:
         self._woken = False
         run_round = partial(self._linker.run_round, most=SMALL_ROUND_FACTS if self.saves_memory() else ROUND_FACTS)
         try:
-            if self._stopping.is_set() or self._hindered():
+            if self._stopping.is_set() or self._is_blocked():
                 return False
             has_linked = await self._linker.has_work(large=False) and await run_round(large=False)
         finally:
@@ -106,7 +107,7 @@ class LinkThread:
         self._wait_for_quiet(
             BACKLOG_QUIET_SECONDS, BACKLOG_WAIT_SECONDS_MAX, lambda _: self._stopping.wait(QUIET_SECONDS) or self._woken
         )
-        if self._woken or self._stopping.is_set() or self._hindered():
+        if self._woken or self._stopping.is_set() or self._is_blocked():
             return False
         if has_more and await run_round(large=True):
             return True
@@ -115,26 +116,26 @@ class LinkThread:
             process_memory.trim()
         return False
 
-    def _wait_for_quiet(self, seconds: float, at_most: float, sleep: Callable[[float], bool]) -> None:
-        """Blocks the thread's own event loop, which has nothing else to do. `sleep` returns True to end the wait."""
-        until = time.monotonic() + at_most
+    def _wait_for_quiet(self, seconds: float, wait_max: float, sleep: Callable[[float], bool]) -> None:
+        """Wait for `seconds` without a request, or until `sleep` returns True. Blocks only this thread's event loop."""
+        until = time.monotonic() + wait_max
         while True:
-            now, asked = time.monotonic(), self._asked()
-            if asked != self._quiet[0]:
-                self._quiet = asked, now
-            left = min(until, self._quiet[1] + seconds) - now
-            if left <= 0 or self._stopping.is_set() or sleep(left):
+            now, requests = time.monotonic(), self._count_requests()
+            if requests != self._quiet[0]:
+                self._quiet = requests, now
+            remaining = min(until, self._quiet[1] + seconds) - now
+            if remaining <= 0 or self._stopping.is_set() or sleep(remaining):
                 return
 
 
-def run_before_close(work: Callable[[], object], failed: Callable[[Exception], None]) -> None:
-    """Run the coroutine of `work` for a bounded time, in a thread: the caller may be inside an event loop."""
+def run_before_close(work: Callable[[], object], on_error: Callable[[Exception], None]) -> None:
+    """Run the coroutine of `work` with a time limit. It gets a thread, as the caller may be inside an event loop."""
 
     def run() -> None:
         try:
             asyncio.run(work())  # type: ignore[arg-type]
         except CortexError as error:
-            failed(error)  # the facts are stored, and still wait for the next process
+            on_error(error)  # the facts are stored, and the next process will link them
 
     thread = threading.Thread(target=run, name="cortex-linking", daemon=True)
     thread.start()

@@ -1,6 +1,6 @@
-"""Rounds that compare facts with their neighbours: status, repeats and links to later facts (memory/updates/).
+"""Rounds that compare facts with their neighbours to find status, repeats and links to later facts.
 
-`cortex.memory.updates.linking` is imported only when a fact waits, so that other commands start as fast as before.
+`cortex.memory.updates.linking` is imported only when a fact is waiting, to keep start-up fast.
 """
 
 import asyncio
@@ -22,43 +22,43 @@ from cortex.memory.updates.weights import LINKS, WORDS
 if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
-# How many facts one round judges: by meaning, by words, and before they are embedded.
+# The number of facts per round: compared by vectors, compared by words, and linked provisionally before embedding.
 ROUND_FACTS = 256
 ROUND_FACTS_BY_WORDS = 64
 PROVISIONAL_FACTS = 8
-# How many sessions are embedded sentence by sentence in one round.
+# The number of session episodes that one round embeds sentence by sentence.
 ROUND_SESSIONS = 4
-# The sentences of a session, its own file, the other file.
+# Storing a fact takes up to three rounds: embed a session's sentences, link within the database, link across both.
 ROUNDS_OF_A_STORE = 3
-# How long a read waits for another writer before it goes on without the newest links.
+# The time that a read waits for another writer before it continues without the newest links.
 LOCK_WAIT_MS = 500
-# A round of so many facts reads much of the file, so it empties the page caches that it filled.
+# A round with this many facts reads much of the database, so it empties the page caches afterwards.
 BULK_FACTS = 48
 
 
 class LinkMethod(NamedTuple):
-    """The model that a round compares with. If this process `embeds` with it, a fact waits for its vectors."""
+    """The model that a round compares facts with. If `embeds` is true, a fact is linked only once it has vectors."""
 
     model: str
     embeds: bool
 
     @property
     def round_facts(self) -> int:
-        """How many facts one round judges."""
+        """The number of facts that one round judges."""
         return ROUND_FACTS_BY_WORDS if self.model == WORDS else ROUND_FACTS
 
 
 class Linker:
-    """Links the facts of one file. That of the private file has the `shared` one's, and links across both too."""
+    """The linker of one database. The private database's linker has `shared` set, and also links across both."""
 
     def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
         self.database, self._embedder, self._open_index = database, embedder, open_index
         self.shared: Linker | None = None
-        # The facts that were embedded, or linked in a bulk round, since memory was last given back.
+        # The number of facts embedded or linked in bulk since memory was last returned to the operating system.
         self.bulk_facts = 0
 
     async def has_work(self, *, large: bool) -> bool:
-        """Whether a fact waits to be linked. Unless `large`, a large backlog does not count."""
+        """Check whether a fact is waiting to be linked. A large backlog counts only if `large` is true."""
         waiting = self.database.try_read_now(progress.count_waiting)
         if (waiting or await self.database.read(progress.count_waiting)).list_tasks(large=large):
             return True
@@ -69,7 +69,7 @@ class Linker:
         return await self.database.read_with(shared, progress.is_behind) if behind is None else behind
 
     async def run(self, *, large: bool, seconds: float = math.inf, loads_model: bool = True) -> None:
-        """Run rounds until nothing is left or the time is over. Those that one store needs always run.
+        """Run rounds until nothing is left or the time is up. The rounds needed for one new fact always run.
 
         A short run is part of a read, so it does nothing while another process holds the write lock.
         """
@@ -83,10 +83,10 @@ class Linker:
             rounds += 1
 
     async def run_round(self, *, large: bool, loads_model: bool = True, most: int = ROUND_FACTS) -> bool:
-        """Link up to `most` waiting facts, the latest first. False if nothing is left that can be done now."""
+        """Link up to `limit` waiting facts, latest first. Return False if nothing can be done now."""
         step = None
         if self.database.try_read_now(progress.count_waiting) != (0, 0):
-            step = await self.database.read(partial(self._plan, large=large, loads_model=loads_model, most=most))
+            step = await self.database.read(partial(self._plan_round, large=large, loads_model=loads_model, limit=most))
         if step is None and self.shared is not None:
             step = await self.database.read_with(
                 self.shared.database, partial(self._plan_crossing, provisional=False, loads_model=loads_model)
@@ -96,7 +96,7 @@ class Linker:
         return step is not None
 
     async def link_provisionally(self, count: int) -> None:
-        """Link the last `count` facts by words, for a process that ends before it embeds them. They keep waiting."""
+        """Link the last `count` facts by their words, for a process that exits before embedding them. They stay queued."""
         if step := await self.database.read(partial(self._plan_provisional, count=count)):
             await step()
         if self.shared is not None:
@@ -105,7 +105,7 @@ class Linker:
                 await step()
 
     def choose_method(self, tx: Tx) -> LinkMethod:
-        """By the vectors of a local model if the file has or will have them, and else by words."""
+        """Choose a local model if the database has or will have its vectors, and word comparison otherwise."""
         name, stored = self._embedder.name, backlog.embedder_of_vectors(tx)
         if name in LINKS and name is not None and stored in {None, name} and not self._embedder.unavailable_reason():
             return LinkMethod(name, embeds=True)
@@ -114,8 +114,8 @@ class Linker:
     async def _is_locked(self) -> bool:
         return await asyncio.to_thread(self.database.is_locked, LOCK_WAIT_MS)
 
-    def _plan(self, tx: Tx, *, large: bool, loads_model: bool, most: int) -> Callable[[], Any] | None:
-        """Do the reading of the next round. Returns the rest of it."""
+    def _plan_round(self, tx: Tx, *, large: bool, loads_model: bool, limit: int) -> Callable[[], Any] | None:
+        """Do the reads of the next round, and return a function that completes it."""
         waiting = progress.count_waiting(tx)
         if waiting.fresh > progress.SMALL_BACKLOG:
             return partial(self.database.write, progress.postpone_fresh)
@@ -123,13 +123,13 @@ class Linker:
             if task == tables.BACKLOG and progress.needs_upgrade_step(tx):
                 return partial(self.database.write, progress.take_upgrade_step)
             method = self.choose_method(tx)
-            rows = progress.choose_rows(tx, task, min(most, method.round_facts), embedded=method.embeds)
+            rows = progress.choose_rows(tx, task, min(limit, method.round_facts), embedded=method.embeds)
             if method.embeds and (sessions := progress.list_unembedded_sessions(tx, method.model, rows)):
                 if loads_model:
                     return partial(self._embed_sessions, method.model, sessions[:ROUND_SESSIONS])
                 rows = [row_id for row_id in rows if row_id not in {session[0] for session in sessions}]
             if rows:
-                judged = _linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
+                judged = _import_linking().judge_rows(self.open_reader(tx, 0, method.model), rows, method.model)
                 self._release_pages(tx, len(rows))
                 return partial(self.database.write, partial(self._write_judgements, judged, rows))
             if progress.has_stray_rows(tx, task):
@@ -137,7 +137,7 @@ class Linker:
         return None
 
     def _write_judgements(self, judged: list[Any], rows: list[int], tx: Tx) -> None:
-        _linking().write_judgements(tx, judged, rows)
+        _import_linking().write_judgements(tx, judged, rows)
         self._release_pages(tx, len(rows))
 
     def _release_pages(self, tx: Tx, fact_count: int) -> None:
@@ -150,13 +150,17 @@ class Linker:
         rows = progress.choose_rows(tx, tables.FRESH, PROVISIONAL_FACTS, embedded=False)
         if not rows:
             return None
-        # Without a model to wait for, this is all that there will be.
+        # If no vectors will follow, the links found by words are final.
         is_final = self.choose_method(tx).model == WORDS
-        judged = _linking().judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
+        judged = _import_linking().judge_rows(self.open_reader(tx, 0, WORDS), rows if is_final else rows[:count], WORDS)
         if is_final:
             return partial(self.database.write, partial(self._write_judgements, judged, rows))
-        found = [one for one in judged if one.repeats or one.links or one.text.trait]
-        return partial(self.database.write, lambda tx: _linking().add_judgements(tx, found)) if found else None
+        findings = [one for one in judged if one.repeats or one.links or one.text.trait]
+        return (
+            partial(self.database.write, lambda tx: _import_linking().add_judgements(tx, findings))
+            if findings
+            else None
+        )
 
     def _plan_crossing(
         self, private: Tx, shared: Tx, *, provisional: bool, loads_model: bool
@@ -174,7 +178,7 @@ class Linker:
             )
         if not (marks or any(rows)):
             return None
-        linking = _linking()
+        linking = _import_linking()
         readers = [
             self.shared.open_reader(shared, linking.SHARED, method.model),
             self.open_reader(private, linking.PRIVATE, method.model),
@@ -190,18 +194,18 @@ class Linker:
         return partial(self.database.write, write)
 
     def open_reader(self, tx: Tx, file: int, model: str) -> Any:
-        """A `FileReader` on a snapshot of this file."""
+        """Return a `FileReader` on a snapshot of this database."""
 
         def open_index() -> "VectorIndex":
             if model == self._embedder.name:
                 return self._open_index()
-            # The vectors are those of a model that this process does not use.
+            # The stored vectors come from a model that this process does not use.
             return importlib.import_module("cortex.retrieval.index.vector_index").VectorIndex(model)  # type: ignore[no-any-return]
 
-        return _linking().FileReader(tx, file, model, open_index)
+        return _import_linking().FileReader(tx, file, model, open_index)
 
     async def _embed_sessions(self, model: str, sessions: list[tuple[int, str, str]]) -> None:
-        """A session's own vector is mostly of its boilerplate and file names, so its sentences get theirs."""
+        """Embed each sentence of these session episodes. An episode's own vector mostly reflects boilerplate and paths."""
         from cortex.memory.updates.texts import list_sentences
         from cortex.retrieval.index.vector_segments import quantise
 
@@ -209,9 +213,9 @@ class Linker:
             sentences = list_sentences(content)
             return b"".join(codes for _, codes in quantise(self._embedder.vectors(sentences))) if sentences else b""
 
-        made = await call_with_timeout(lambda: [(row_id, rev, embed(content)) for row_id, rev, content in sessions])
-        await self.database.write(lambda tx: progress.store_outcome_vectors(tx, model, made))
+        vectors = await call_with_timeout(lambda: [(row_id, rev, embed(content)) for row_id, rev, content in sessions])
+        await self.database.write(lambda tx: progress.store_outcome_vectors(tx, model, vectors))
 
 
-def _linking() -> Any:
+def _import_linking() -> Any:
     return importlib.import_module("cortex.memory.updates.linking")

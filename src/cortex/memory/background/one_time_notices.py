@@ -1,4 +1,4 @@
-"""Notices that are given once, not with every answer: what is missing here, and how to get it."""
+"""Notices about missing components, which are shown once instead of with every response."""
 
 from pathlib import Path
 
@@ -9,9 +9,9 @@ _BYTES_MAX = 4 << 10
 
 
 def first_time(home: Path, notice: str) -> bool:
-    """Whether this notice was not given before by any process of this home; it counts as given from now on.
+    """Record a notice as shown, and return True if no process with this home folder has shown it before.
 
-    Where that cannot be written down it is given again.
+    If the record cannot be written, the notice is shown again next time.
     """
     path = home / _FILE
     try:
@@ -30,8 +30,8 @@ def first_time(home: Path, notice: str) -> bool:
 
 
 def forget(home: Path) -> None:
-    """Let every notice be given again."""
+    """Reset the record, so that every notice is shown again."""
     try:
         (home / _FILE).unlink(missing_ok=True)
     except OSError:
-        pass  # then it is not said again, which is no more than a courtesy
+        pass  # the only effect is that a notice is not repeated

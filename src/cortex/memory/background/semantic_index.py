@@ -1,4 +1,4 @@
-"""What an open file needs to be searched by meaning: one embedder, the vectors in memory, and the deriving thread."""
+"""Semantic search for an open database: the embedder, the vectors in memory, and the indexing thread."""
 
 import asyncio
 import importlib
@@ -37,22 +37,21 @@ if TYPE_CHECKING:
 EXTRACT_BEFORE_READ_SECONDS = 5
 REFUSED_MAX = 1_000
 EMBED_BEFORE_SEARCH_BYTES = 64 << 10
-# The most that one round takes while requests go first. Where the local model needs one of few cores, it never takes
-# more.
+# The size of a round while requests have priority. It always applies if a local model runs on a machine with few cores.
 WORKER_SMALL_ROUND = 8
-# A caller who waits for the backlog gets rounds of up to this many texts, as long as one takes less than this.
+# If a caller waits for the backlog, rounds grow up to ROUND_MAX texts while each takes less than ROUND_SECONDS.
 ROUND_MAX = 512
 ROUND_SECONDS = 0.5
-# Progress is counted anew after this share of what was left, or after this time.
+# The backlog is recounted for progress reports after 1/RECOUNT_ONE_IN of it is done, or after RECOUNT_SECONDS.
 RECOUNT_ONE_IN = 8
 RECOUNT_SECONDS = 1
 
 
 class SemanticIndex:
-    """Made by `open_app`, ended by `close`.
+    """The semantic index of one database. `open_app` creates it, and `close` ends it.
 
-    `background` lets threads do what is pending after commits and searches. `sidecar_from` is how many vectors a file
-    must have to get graphs beside it, 0 for never.
+    With `background`, threads process pending work after commits and searches. `sidecar_from` is the number of vectors
+    from which HNSW graphs are built in sidecar files (0: never).
     """
 
     def __init__(
@@ -62,7 +61,7 @@ class SemanticIndex:
         self._database = database
         self.commits = 0
         self._background = background
-        # Whether there is no room for it now. What is pending waits, and searches go on.
+        # Returns True while resources are too low for indexing. Pending work then waits, and searches continue.
         self.hindered: Callable[[], bool] = lambda: False
         self._worker = Worker(
             self._round_in_background,
@@ -70,59 +69,59 @@ class SemanticIndex:
             lambda: embedder.paused or self.hindered(),
             lambda: self.commits + embedder.questions,
         )
-        self.linker = Linker(database, embedder, self._opened)
+        self.linker = Linker(database, embedder, self._open_index)
         self.linking = LinkThread(
             self.linker, self.note, self._count_requests, lambda: bool(self._foreground) or self.hindered()
         )
-        # Whether a search links what was just stored. On a node, which serves many, it only hurries the thread.
+        # If true, a search links newly stored facts itself. A shared server only hurries the linking thread instead.
         self.links_before_reads = True
-        self.linking.saves_memory = lambda: self.links_before_reads  # each agent has a server, but few have a node
+        self.linking.saves_memory = lambda: self.links_before_reads  # MCP servers are many, so their memory matters
         self._shared: SemanticIndex | None = None
         self.private: SemanticIndex | None = None
         self._sidecar_from = sidecar_from
-        self._building = HnswBuilder(database, self._opened, sidecar_from, self.note)
+        self._graph_builder = HnswBuilder(database, self._open_index, sidecar_from, self.note)
         self._foreground = 0
         self._index: VectorIndex | None = None
-        self._indexing = threading.Lock()
-        # Tasks and revisions whose texts the embedder did not take: tried again by the next process.
+        self._index_lock = threading.Lock()
+        # The (task, revision) pairs that the embedder rejected. The next process tries them again.
         self._refused: OrderedDict[tuple[int, int], None] = OrderedDict()
         self.trouble: str | None = None
         self._home = home
-        self._noticed: set[str] = set()
-        self._answered = False
-        # The version of the file in which nothing was left to embed.
+        self._shown_notices: set[str] = set()
+        self._has_embedded = False
+        # The database version at which nothing was left to embed.
         self._idle_version: int | None = None
         self._reranker: ScoreTexts | None = None
         self._loading_reranker = threading.Lock()
 
     def committed(self) -> None:
-        """Facts changed here: there may be something to derive."""
+        """Wake the indexing thread, because this process changed facts."""
         self.commits += 1
         if self._background:
             self._worker.wake()
 
     def left_pending(self) -> None:
-        """Somebody saw that there is something to derive; perhaps another process left it."""
+        """Wake the indexing thread, because a caller noticed pending work, perhaps left by another process."""
         if self._background and self._database.writable:
             self._worker.wake()
 
     def link_across(self, shared: "SemanticIndex") -> None:
-        """Let this index, of the private file, also link its facts with those of the shared file."""
+        """Make this index, which belongs to the private database, also link its facts with those of the shared one."""
         self._shared, self.linker.shared, shared.private = shared, shared.linker, self
         self.links_before_reads = shared.links_before_reads
 
     @property
     def shared_database(self) -> Database | None:
-        """Of the private file: the shared one, if it is open in this process."""
+        """The shared database, if this is the private database's index and both are open in this process."""
         return self._shared.linker.database if self._shared else None
 
     def resume(self) -> None:
-        """Start on what a short process left unlinked, so that the hooks of a session that begins find the links."""
+        """Start linking the facts that a short-lived process left, so that a new session's hooks find the links."""
         if self._background and any(self._database.try_read_now(link_progress.count_waiting) or ()):
             self.left_pending()
 
     async def link_before_read(self, *, embeds: bool) -> None:
-        """Link what was just stored, for a short time. With `embeds` the local model may be loaded for that."""
+        """Link newly stored facts, for a short time. With `embeds`, the local model may be loaded to do so."""
         if self._shared is not None:
             await self._shared.link_before_read(embeds=embeds)
         if not self.links_before_reads:
@@ -139,7 +138,7 @@ class SemanticIndex:
             self.note(error)
 
     async def link_backlog(self, *, seconds: float = math.inf) -> None:
-        """Link all that waits and has its vectors, now and here, for at most about `seconds`."""
+        """Link all waiting facts that have vectors, in the caller's task, for up to about `seconds`."""
         if self._database.writable:
             await self.linker.run(large=True, seconds=seconds)
 
@@ -147,51 +146,51 @@ class SemanticIndex:
         return self.commits + self.embedder.questions + (self._shared.commits if self._shared else 0)
 
     def forgotten(self) -> None:
-        """A fact was forgotten: let go of what memory holds of it."""
+        """Clear cached queries, which may quote the forgotten fact."""
         self.embedder.forget_queries()
 
     def drop_sidecars(self) -> bool:
-        """Delete the graphs beside the file, which may hold something of what was forgotten; they are made anew.
+        """Delete the HNSW graphs, which may hold traces of a forgotten fact. They are rebuilt later.
 
-        False where they cannot be deleted. To be called off the event loop.
+        Return False if they cannot be deleted. Call this off the event loop.
         """
         return hnsw.delete(self._database.path)
 
     def purge(self, tx: Tx) -> None:
-        """Bring the vectors in memory to the snapshot of `tx`: what was removed from the file goes."""
+        """Update the vectors in memory to the snapshot of `tx`, which drops those that were deleted."""
         if self._index is not None:
             self._index.catch_up(tx)
 
     async def nearest(self, query: str, *, alike: bool) -> VectorSearch:
-        """What finds by the meaning of `query`; with `alike` only what has to do with it, as far as that is known.
+        """Return a function that searches for vectors near `query`. Raises a CortexError if embedding fails.
 
-        Raises a CortexError where it cannot be embedded.
+        With `alike`, the function omits hits below the model's similarity threshold, if the model has one.
         """
-        why = self.embedder.unavailable_reason()
-        if why is not None:
-            raise Unavailable(why)
+        reason = self.embedder.unavailable_reason()
+        if reason is not None:
+            raise Unavailable(reason)
         vector = await self.embedder.query(query)
-        if not self._answered:
-            # Should it go again one day, that is told again.
-            self._answered = True
+        if not self._has_embedded:
+            # The embedder works, so reset the notices in case it goes missing again.
+            self._has_embedded = True
             await asyncio.to_thread(one_time_notices.forget, self._home)
-        index = self._opened()
+        index = self._open_index()
         model = model_files.find_embedder(self.embedder.name)
-        least = model.alike_from if alike and model else -math.inf
+        cosine_min = model.alike_from if alike and model else -math.inf
 
-        def near(
+        def search_vectors(
             tx: Tx, kind: int, depth: int, narrow: VectorFilter, /, among: Sequence[int] | None = None
         ) -> list[VectorHit]:
             if among is not None:
-                found = index.among(tx, vector, kind, depth, narrow, among)
+                hits = index.among(tx, vector, kind, depth, narrow, among)
             else:
-                found = index.nearest(tx, vector, kind, depth, narrow)
-            return [one for one in found if one.cosine >= least]
+                hits = index.nearest(tx, vector, kind, depth, narrow)
+            return [one for one in hits if one.cosine >= cosine_min]
 
-        return near
+        return search_vectors
 
     async def open_reranker(self, settings: Settings) -> ScoreTexts:
-        """The cross-encoder, loaded when it is first needed. Raises a CortexError where it cannot be had."""
+        """Return the cross-encoder, loading it on first use. Raises a CortexError if it is unavailable."""
 
         def load() -> ScoreTexts:
             with self._loading_reranker:
@@ -201,59 +200,59 @@ class SemanticIndex:
         return self._reranker or await call_with_timeout(load)
 
     async def notes(self, note: str) -> list[str]:
-        """What to tell of a search that went by words: what lasts, such as a missing model, is told once."""
+        """Return the notes for a search that fell back to full-text. A missing model is reported only once."""
         if self.embedder.unwanted:
             return []
         if not self.embedder.absent:
             return [note]
-        if note in self._noticed:
+        if note in self._shown_notices:
             return []
-        self._noticed.add(note)
+        self._shown_notices.add(note)
         return [note] if await asyncio.to_thread(one_time_notices.first_time, self._home, note) else []
 
     def made_by_another(self, tx: Tx) -> str | None:
-        """The embedder of the file's vectors, where it is another than the one in use."""
+        """Return the embedder of the stored vectors if it differs from the one in use, else None."""
         name = self.embedder.name
         return None if name is None else backlog.other_embedder(tx, name, self.embedder.dimension)
 
     async def embed_pending(self, progress: Progress = silent, *, for_ms: int | None = None) -> int:
-        """Do what is pending, now and here, for at most about `for_ms`. Returns how much is pending still.
+        """Process pending work in the caller's task for up to about `for_ms`, and return how many facts remain.
 
-        Raises a CortexError where the embedder fails; without an embedder entities are found all the same.
+        Raises a CortexError if the embedder fails. Entities are extracted even without an embedder.
         """
         self._foreground += 1
         try:
-            begun = time.monotonic()
-            await self._work_off(progress, math.inf if for_ms is None else begun + for_ms / 1000)
+            started = time.monotonic()
+            await self._process_backlog(progress, math.inf if for_ms is None else started + for_ms / 1000)
             await self.linker.run(large=False, seconds=math.inf if for_ms is None else LINK_BEFORE_READ_SECONDS)
             if for_ms is None:
-                await self.link_backlog(seconds=LINK_SHARE * (time.monotonic() - begun))
-                await self._build(progress)
+                await self.link_backlog(seconds=LINK_SHARE * (time.monotonic() - started))
+                await self._build_graphs(progress)
             return await self._database.read(backlog.count_pending)
         finally:
             self._foreground -= 1
             if self._background:
                 self._worker.wake()
 
-    async def _work_off(self, progress: Progress, until: float) -> None:
-        total = left = await self._database.read(backlog.count_pending)
-        # What would not be done in time would be begun in vain, each time.
+    async def _process_backlog(self, progress: Progress, until: float) -> None:
+        total = remaining = await self._database.read(backlog.count_pending)
+        # With a deadline, skip large texts. They would be started on every call and never finished.
         bytes_max = None if until == math.inf else EMBED_BEFORE_SEARCH_BYTES
         size, uncounted = limits.EMBED_BATCH, 0
-        begun = counted_at = time.monotonic()
-        while begun <= until and await self._round(lambda: time.monotonic() > until, bytes_max, size):
+        started = counted_at = time.monotonic()
+        while started <= until and await self._run_round(lambda: time.monotonic() > until, bytes_max, size):
             now, uncounted = time.monotonic(), uncounted + size
-            # Counting reads the whole backlog, so that doing it after each round would take quadratic time.
-            if uncounted * RECOUNT_ONE_IN >= left or now - counted_at > RECOUNT_SECONDS:
-                left, uncounted, counted_at = await self._database.read(backlog.count_pending), 0, now
-                total = max(total, left)
-                progress(total - left, total, "embedding")
-            # Large rounds save commits; with a slow embedder an interruption would lose too much.
-            quick = now - begun < ROUND_SECONDS and total > ROUND_MAX
-            size, begun = min(2 * size, ROUND_MAX) if quick else max(size // 2, limits.EMBED_BATCH), now
+            # Counting reads the entire backlog, so counting after each round would take quadratic time.
+            if uncounted * RECOUNT_ONE_IN >= remaining or now - counted_at > RECOUNT_SECONDS:
+                remaining, uncounted, counted_at = await self._database.read(backlog.count_pending), 0, now
+                total = max(total, remaining)
+                progress(total - remaining, total, "embedding")
+            # Large rounds save commits, but with a slow embedder an interruption would lose too much work.
+            quick = now - started < ROUND_SECONDS and total > ROUND_MAX
+            size, started = min(2 * size, ROUND_MAX) if quick else max(size // 2, limits.EMBED_BATCH), now
 
     async def settle_if_possible(self, progress: Progress = silent, *, for_ms: int | None = None) -> None:
-        """As `embed_pending`, where the file can be written. What fails is only noted: searches and imports go on."""
+        """Run `embed_pending` if the database is writable. Errors are only recorded, so searches and imports continue."""
         if not self._database.writable:
             return
         version = self._database.version()
@@ -261,83 +260,83 @@ class SemanticIndex:
         try:
             if is_idle and not await self.linker.has_work(large=False):
                 return
-            left = await self.embed_pending(progress, for_ms=for_ms)
-            self._idle_version = None if left else version
+            remaining = await self.embed_pending(progress, for_ms=for_ms)
+            self._idle_version = None if remaining else version
         except CortexError as error:
             self.note(error)
 
-    async def _build(self, progress: Progress) -> None:
+    async def _build_graphs(self, progress: Progress) -> None:
         try:
-            await self._building.run(lambda: False, progress)
+            await self._graph_builder.run(lambda: False, progress)
         except CortexError as error:
-            self.note(error)  # everything is embedded, and searched by its bits
+            self.note(error)  # search still works without graphs, by scanning the quantised vectors
 
     async def extract(self, reach: ProjectAccess = EVERYWHERE) -> int:
-        """Find the entities of what is pending, some seconds at most. Returns how much in `reach` is pending still."""
+        """Extract pending entities for a few seconds at most, and return how many accessible revisions remain."""
         until = time.monotonic() + EXTRACT_BEFORE_READ_SECONDS
         while time.monotonic() < until and await backlog.extract_entities(self._database):
             pass
         return await self._database.read(lambda tx: backlog.count_unread(tx, reach))
 
     async def adopt(self, *, anew: bool = False) -> None:
-        """Let the embedder in use be the one of this file: vectors of others go, or with `anew` all.
+        """Switch the database to the current embedder by deleting other embedders' vectors, or optionally all vectors.
 
-        Raises a CortexError where the embedder cannot be had.
+        Raises a CortexError if the embedder is unavailable.
         """
         await self.embedder.embed_in_thread(["is there an embedder?"])
-        kept = "" if anew else self.embedder.name or ""
+        retained_name = "" if anew else self.embedder.name or ""
 
         def write(tx: Tx) -> None:
-            backlog.delete_other_vectors(tx, kept, self.embedder.dimension)
-            vector_store.delete_segments(tx, vector_store.damaged_segments(tx))  # packed anew by what follows
+            backlog.delete_other_vectors(tx, retained_name, self.embedder.dimension)
+            vector_store.delete_segments(tx, vector_store.damaged_segments(tx))  # later rounds pack them again
 
         await self._database.write(write)
 
     def waiting(self, tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
-        """How many facts in `reach` are to be embedded still."""
+        """Count the accessible facts that still need embedding."""
         return backlog.count_pending(tx, reach)
 
     def close(self) -> None:
-        """End the threads, and link what this process stored last."""
+        """Stop the threads, and link the facts that this process stored last."""
         self._worker.stop()
         self.linking.stop()
         commits, self.commits = self.commits, 0
         if (commits or (self._shared and self._shared.commits)) and not self.hindered():
             run_before_close(lambda: self._link_last_stores(commits), self.note)
-        self._building.close()
+        self._graph_builder.close()
         if self._index is not None:
             self._index.close()
 
     async def _link_last_stores(self, commits: int) -> None:
-        """By meaning if the model is loaded anyway, and else by words: hooks have no model."""
+        """Link by vectors if the model is already loaded, and otherwise by words. Hooks never load a model."""
         if self.embedder.loaded and model_files.find_embedder(self.embedder.name) is not None:
             await self.link_before_read(embeds=True)
         if await self.linker.has_work(large=False):
             await self.linker.link_provisionally(max(1, commits))
 
-    def _opened(self) -> "VectorIndex":
-        with self._indexing:
+    def _open_index(self) -> "VectorIndex":
+        with self._index_lock:
             name = self.embedder.name
-            assert name is not None, "an embedder that answered has a name"
+            assert name is not None, "a working embedder has a name"
             if self._index is None:
                 graphs = hnsw.Sidecars(self._database.path, self._sidecar_from)
                 self._index = importlib.import_module("cortex.retrieval.index.vector_index").VectorIndex(name, graphs)
             return self._index
 
     async def _round_in_background(self) -> bool:
-        has_more = await self._round()
+        has_more = await self._run_round()
         if not has_more:
             for index in filter(None, (self, self.private)):
                 index.linking.wake()
         return has_more
 
-    async def _round(
+    async def _run_round(
         self, stopped: Callable[[], bool] | None = None, bytes_max: int | None = None, size: int = limits.EMBED_BATCH
     ) -> bool:
-        """Some of what is pending. False where nothing is left that can be done."""
+        """Process one batch of pending work. Return False if nothing can be done now."""
         if stopped is None and (self._foreground or self.hindered()):
-            return False  # `embed_pending` does it, and wakes the thread afterwards
-        ends = stopped or (lambda: self._worker.stopped)
+            return False  # `embed_pending` does the work, and wakes the thread afterwards
+        should_stop = stopped or (lambda: self._worker.stopped)
         small = stopped is None and self._worker.crowded
         extracted = await backlog.extract_entities(
             self._database, WORKER_SMALL_ROUND if small else limits.EXTRACT_BATCH
@@ -345,43 +344,43 @@ class SemanticIndex:
         name = self.embedder.name
         if name is None or self.embedder.unavailable_reason() is not None:
             return extracted > 0
-        # The local model takes a core for itself: who asks in the middle of a round waits for its end.
+        # A local model occupies a core, so a request that arrives during a round has to wait for it to end.
         heavy = stopped is None and few_cores() and model_files.find_embedder(name) is not None
-        most = WORKER_SMALL_ROUND if small or heavy else size
-        units = await self._database.read(lambda tx: self._units(tx, bytes_max, most))
+        limit = WORKER_SMALL_ROUND if small or heavy else size
+        units = await self._database.read(lambda tx: self._choose_tasks(tx, bytes_max, limit))
         if not units:
-            packed = await self._packed()
+            packed = await self._pack_segments()
             if not packed and stopped is None:
-                self._building.begin()
+                self._graph_builder.begin()
             return packed > 0 or extracted > 0
         if stopped is None:
-            made = embed_batch.embed_tasks(units, self.embedder, ends)  # the deriving thread has nothing else to do
+            result = embed_batch.embed_tasks(units, self.embedder, should_stop)  # the indexing thread may block
         else:
-            made = await call_with_timeout(lambda: embed_batch.embed_tasks(units, self.embedder, ends))
-        self._note_refused(made)
-        if made.done:
-            await self._database.write(lambda tx: backlog.store_vectors(tx, name, made.done))
-            self.linker.bulk_facts += len(made.done)
-        return bool(made.done or made.refused)
+            result = await call_with_timeout(lambda: embed_batch.embed_tasks(units, self.embedder, should_stop))
+        self._note_refused(result)
+        if result.done:
+            await self._database.write(lambda tx: backlog.store_vectors(tx, name, result.done))
+            self.linker.bulk_facts += len(result.done)
+        return bool(result.done or result.refused)
 
-    def _note_refused(self, made: embed_batch.EmbedResult) -> None:
+    def _note_refused(self, result: embed_batch.EmbedResult) -> None:
         if not self._refused:
             self.trouble = None
-        for unit, error in made.refused:
+        for unit, error in result.refused:
             self._refused[unit.task, unit.revision_id] = None
-            self.trouble = f"could not be embedded: {counted(len(self._refused), 'text')}, the last since {error}"
+            self.trouble = f"cannot embed {counted(len(self._refused), 'text')}; the last error was: {error}"
         while len(self._refused) > REFUSED_MAX:
             self._refused.popitem(last=False)
 
-    def _units(self, tx: Tx, bytes_max: int | None, most: int) -> list[embed_batch.EmbedTask]:
-        """What is to be embedded next; nothing where that would be in vain."""
+    def _choose_tasks(self, tx: Tx, bytes_max: int | None, limit: int) -> list[embed_batch.EmbedTask]:
+        """Return the next tasks to embed, or none if the stored vectors come from another embedder."""
         other = self.made_by_another(tx)
         if other is not None:
-            self.trouble = f"the vectors of this file were made by {other}: `cortex embed` makes them anew"
+            self.trouble = f"the stored vectors come from another embedder, {other}: run `cortex embed` to rebuild them"
             return []
-        return backlog.next_batch(tx, self._refused, bytes_max=bytes_max, most=most)
+        return backlog.next_batch(tx, self._refused, bytes_max=bytes_max, most=limit)
 
-    async def _packed(self) -> int:
+    async def _pack_segments(self) -> int:
         name = self.embedder.name
         if name is None:
             return 0
@@ -396,5 +395,5 @@ class SemanticIndex:
         return packed
 
     def note(self, error: Exception) -> None:
-        """Remember what went wrong, for those who ask for the status."""
-        self.trouble = str(error) if isinstance(error, CortexError) else f"deriving stopped: {error!r}"
+        """Record an error for status reports."""
+        self.trouble = str(error) if isinstance(error, CortexError) else f"indexing stopped: {error!r}"

@@ -1,4 +1,4 @@
-"""The thread that works off what is pending, after commits and beside everything else."""
+"""The background thread that processes pending work after commits."""
 
 import asyncio
 import threading
@@ -11,8 +11,8 @@ from cortex.errors import CortexError
 
 WORKER_STOP_SECONDS = 2
 WORKER_GATHER_SECONDS = 0.01
-# When what is derived stands back behind requests: how many come during one round, on how many cores at most; then
-# for how many times as long as the round took.
+# Indexing yields to requests if more than WORKER_CROWD arrive during one round on a machine with at most
+# WORKER_CROWDED_CORES cores. It then pauses for WORKER_PAUSE_TIMES times the duration of the round.
 WORKER_CROWD = 4
 WORKER_CROWDED_CORES = 2
 WORKER_PAUSE_TIMES = 19
@@ -22,35 +22,35 @@ Round = Callable[[], Awaitable[bool]]
 
 
 class Worker:
-    """Runs `round_` until it says that nothing is left, each time it is woken. Started by the first `wake`.
+    """A thread that calls `round_` until it returns False, each time it is woken. The first `wake` starts it.
 
-    An error is told to `failed`, and the next attempt waits for the next wake, or for a while. So it does while
-    `unfinished` says that something keeps it from its work for now.
+    Errors are passed to `on_error`. After a CortexError, or if `is_unfinished` returns True, the thread retries after a
+    pause even if it is not woken.
 
-    `asked` counts what people wait for. Where much of that comes while a round runs, and there are few cores, the next
-    round waits for a multiple of the time that this one took, and `crowded` says that it is to be a small one.
+    If `count_requests` rises quickly during a round and there are few cores, the thread pauses for a multiple of the
+    round's duration and sets `crowded`, which asks for a small next round.
     """
 
     def __init__(
         self,
         round_: Round,
-        failed: Callable[[Exception], None],
-        unfinished: Callable[[], bool],
-        asked: Callable[[], int] = lambda: 0,
+        on_error: Callable[[Exception], None],
+        is_unfinished: Callable[[], bool],
+        count_requests: Callable[[], int] = lambda: 0,
     ) -> None:
         self._round = round_
-        self._unfinished = unfinished
-        self._failed = failed
+        self._is_unfinished = is_unfinished
+        self._on_error = on_error
         self._woken = threading.Event()
         self._ending = threading.Event()
         self._starting = threading.Lock()
         self._thread: threading.Thread | None = None
-        self._asked = asked
+        self._count_requests = count_requests
         self.crowded = False
         self.stopped = False
 
     def wake(self) -> None:
-        """There may be something to do."""
+        """Signal that there may be work."""
         self._woken.set()
         if self._thread is None and not self.stopped:
             with self._starting:
@@ -59,7 +59,7 @@ class Worker:
                     self._thread.start()
 
     def stop(self) -> None:
-        """End after the round under way; wait for that, but no longer than WORKER_STOP_SECONDS."""
+        """Stop after the current round, waiting up to WORKER_STOP_SECONDS for it."""
         self.stopped = True
         self._ending.set()
         self._woken.set()
@@ -68,36 +68,36 @@ class Worker:
 
     def _work(self) -> None:
         with asyncio.Runner() as runner:
-            again: float | None = None
+            retry_seconds: float | None = None
             while not self.stopped:
-                self._woken.wait(again)
-                # What is committed in quick succession is worked off together.
+                self._woken.wait(retry_seconds)
+                # Wait briefly, so that commits in quick succession are processed together.
                 self._ending.wait(WORKER_GATHER_SECONDS)
                 self._woken.clear()
-                again = limits.EMBEDDER_PAUSE_SECONDS_MAX if self._rounds(runner) else None
+                retry_seconds = limits.EMBEDDER_PAUSE_SECONDS_MAX if self._run_rounds(runner) else None
 
-    def _rounds(self, runner: asyncio.Runner) -> bool:
-        """Whether it is to be tried again though nobody wakes it."""
+    def _run_rounds(self, runner: asyncio.Runner) -> bool:
+        """Run rounds until no work is left. Return True if the thread should retry later without being woken."""
         try:
             while not self.stopped:
-                asked, started = self._asked(), time.monotonic()
-                if not runner.run(self._once()):
+                requests_before, started = self._count_requests(), time.monotonic()
+                if not runner.run(self._run_round()):
                     break
-                self.crowded = few_cores() and self._asked() - asked > WORKER_CROWD
+                self.crowded = few_cores() and self._count_requests() - requests_before > WORKER_CROWD
                 if self.crowded:
                     pause = WORKER_PAUSE_TIMES * (time.monotonic() - started)
                     self._ending.wait(min(pause, WORKER_PAUSE_SECONDS_MAX))
         except CortexError as error:
-            self._failed(error)
+            self._on_error(error)
             return True
-        except Exception as error:  # noqa: BLE001 - told to `failed`, which status, doctor and searches show
-            self._failed(error)
-        return self._unfinished()
+        except Exception as error:  # noqa: BLE001  # status, doctor and searches report it
+            self._on_error(error)
+        return self._is_unfinished()
 
-    async def _once(self) -> bool:
+    async def _run_round(self) -> bool:
         return await self._round()
 
 
 def few_cores() -> bool:
-    """Whether this process may use so few that its requests would wait for this thread."""
+    """Check whether the process has so few cores that this thread would delay requests."""
     return machine.cores() <= WORKER_CROWDED_CORES

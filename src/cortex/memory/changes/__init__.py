@@ -1,1 +1,1 @@
-"""Changing facts within a transaction, and everything that is kept beside a revision."""
+"""Changes to facts within a transaction, and the upkeep of their derived data."""

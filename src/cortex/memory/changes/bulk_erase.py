@@ -1,4 +1,4 @@
-"""Erasing many facts: choosing them, and erasing a batch without redoing shared work for each."""
+"""Selection and erasure of many facts in one batch."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -16,7 +16,7 @@ from cortex.retrieval.index import vector_store
 def select_facts(
     tx: Tx, filters: Filters, *, ids: Sequence[str] = (), source: str | None = None, believed_only: bool = False
 ) -> dict[str, int]:
-    """The facts whose latest revision fits, expired ones too: that revision's row by id, newest first."""
+    """Map the ids of matching facts to the row of their latest revision, newest first. Includes expired facts."""
     condition, bindings = filters.condition()
     if ids:
         condition += " AND r.fact_id IN (SELECT value FROM json_each(:ids))"
@@ -35,9 +35,9 @@ def select_facts(
 
 
 def drop_segments(tx: Tx, fact_ids: Sequence[str]) -> None:
-    """Delete the segments that hold vectors of facts which are about to be erased."""
+    """Delete the vector segments that contain facts that are about to be erased."""
     ids = (msgspec.json.encode(fact_ids).decode(),)
-    # Cutting one vector out of a segment rewrites the segment. They are dropped instead, and packed again later.
+    # Removing one vector would rewrite its segment, so the segments are dropped and packed again later.
     segments: Any = tx.execute(
         "SELECT DISTINCT s.first_id FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
         " CROSS JOIN vector AS v ON v.revision_id = r.id"
@@ -48,7 +48,7 @@ def drop_segments(tx: Tx, fact_ids: Sequence[str]) -> None:
 
 
 def erase_facts(tx: Tx, log: LogAppender, fact_ids: Sequence[str]) -> None:
-    """Erase those of the facts that still exist, each with its own ledger entry."""
+    """Erase the facts that still exist, each with its own ledger entry."""
     drop_segments(tx, fact_ids)
     ids = (msgspec.json.encode(fact_ids).decode(),)
     existing: list[Any] = tx.execute(

@@ -1,4 +1,4 @@
-"""Storing many facts table by table: the same rows and entries as `facts.insert` makes, in far fewer statements."""
+"""Bulk insertion of facts. It writes the same rows and entries as `facts.insert`, in far fewer statements."""
 
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -16,7 +16,7 @@ from cortex.memory.model import RevisionContent, said_by
 
 
 class BulkResult(Struct, frozen=True):
-    """One fact as it was written, or the row of the revision that it duplicates."""
+    """The outcome for one fact. `duplicate_of` is the row of the existing revision if the fact was a duplicate."""
 
     written: RevisionContent
     duplicate_of: int | None
@@ -24,34 +24,36 @@ class BulkResult(Struct, frozen=True):
 
 
 def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> Iterator[BulkResult]:
-    """Store facts, each unless it is there already. The rows are complete once the iterator is exhausted.
+    """Store facts, skipping duplicates. The rows are complete only once the iterator is exhausted.
 
-    The marks by which near duplicates are found follow after the commit.
+    The near-duplicate marks are added after the commit.
     """
-    known = {name: projects.find_number(tx, name) for name in dict.fromkeys(new.project for new in all_new)}
-    numbers = {name: projects.create(tx, name) if number is None else number for name, number in known.items()}
+    existing_projects = {name: projects.find_number(tx, name) for name in dict.fromkeys(new.project for new in all_new)}
+    numbers = {
+        name: projects.create(tx, name) if number is None else number for name, number in existing_projects.items()
+    }
     marks = [
         facts.duplicate_key(numbers[new.project], new.type, new.key, new.thread, new.seq, new.content)
         for new in all_new
     ]
     taken = {mark for (mark,) in tx.execute(_TAKEN_MARKS, (msgspec.json.encode(marks).decode(),))}
     buffer = _RowBuffer(tx, log)
-    for given, mark in zip(all_new, marks, strict=True):
-        new, project_id = facts.date_from_recording(given, log.ts), numbers[given.project]
+    for original, mark in zip(all_new, marks, strict=True):
+        new, project_id = facts.date_from_recording(original, log.ts), numbers[original.project]
         existing = None
         if mark in taken:
-            # The original may be in this batch, and so may a later value of its slot.
+            # The earlier copy may still be in the buffer, and so may a later value of its fact key.
             buffer.flush()
             existing = facts.find_duplicate_row(tx, project_id, mark, new, log.ts, log.actor)
         if existing is None:
             taken.add(mark)
             buffer.add(new, project_id, mark)
-        yield BulkResult(new, existing, known[new.project] is None)
+        yield BulkResult(new, existing, existing_projects[new.project] is None)
     buffer.flush()
 
 
 def insert_unchecked(tx: Tx, log: LogAppender, new: RevisionContent) -> None:
-    """Store a fact even if an equal one is believed: a restored history may begin with what another fact says now."""
+    """Store a fact even if it is a duplicate, since a restored history may start with another fact's current text."""
     project_id = projects.find_or_create(tx, new.project)
     buffer = _RowBuffer(tx, log)
     buffer.add(new, project_id, facts.duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content))
@@ -64,7 +66,7 @@ _TAKEN_MARKS = (
 
 
 class _RowBuffer:
-    """New facts that have their ledger entries and wait to be written."""
+    """New facts that already have ledger entries and are waiting to be written."""
 
     def __init__(self, tx: Tx, log: LogAppender) -> None:
         self._tx = tx

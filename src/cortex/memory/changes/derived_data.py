@@ -1,7 +1,7 @@
-"""What is derived from a revision and kept beside it: what happens to all of it when a revision comes, retires or goes.
+"""Upkeep of the data derived from a revision when the revision is inserted, retired or deleted.
 
-Called in the transaction of the change. The text index is made at once; vectors, entities and links are only
-queued, and made after the commit.
+These functions run in the transaction of the change. The full-text index is updated immediately. Vectors, entities and
+links are only queued, and are computed after the commit.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,18 +13,20 @@ from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.updates import tables as updates
 from cortex.retrieval.index import full_text, vector_store
 
-# Where more than one in so many revisions moves, the text index is made anew: taking a text out takes as long as
-# putting so many in.
+# If more than one in this many revisions moves, the full-text index is rebuilt. Removing one text costs as much as
+# inserting this many.
 JOINED_ONE_IN = 20
 
 EMBED_PASSAGES, EMBED_WINDOW, EXTRACT = 1, dialogue_windows.EMBED, 3
-assert (EMBED_PASSAGES, EMBED_WINDOW) == (vector_store.PASSAGE, vector_store.WINDOW), "a task is named by what it makes"
+assert (EMBED_PASSAGES, EMBED_WINDOW) == (vector_store.PASSAGE, vector_store.WINDOW), (
+    "embedding tasks are numbered like vector kinds"
+)
 
 
 def index_revision(tx: Tx, row_id: int, *, turn: bool) -> None:
-    """A revision was inserted; `turn` says whether it stands in a thread."""
+    """Index a newly inserted revision. `turn` is true if it is part of a thread."""
     full_text.add(tx, row_id)
-    # A row at a time: for a statement of several rows SQLite makes a savepoint, at which FTS5 flushes its memory.
+    # Insert one row at a time. A multi-row statement opens a savepoint, which makes FTS5 flush its buffer.
     tx.executemany("INSERT OR IGNORE INTO pending VALUES (?, ?)", [(EMBED_PASSAGES, row_id), (EXTRACT, row_id)])
     updates.add_revision(tx, row_id)
     if turn:
@@ -32,12 +34,12 @@ def index_revision(tx: Tx, row_id: int, *, turn: bool) -> None:
 
 
 def index_revisions_after(tx: Tx, last_id: int) -> None:
-    """As `index_revision`, for all revisions that were inserted after the row `last_id`."""
+    """Index all revisions that were inserted after the row `last_id`."""
     for task in (EMBED_PASSAGES, EXTRACT):
         tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id > ?", (task, last_id))
     updates.add_revisions_after(tx, last_id)
     full_text.add_after(tx, last_id)
-    # With all turns in place each window is indexed once, and not again when the next turn comes.
+    # All turns are inserted by now, so each window is indexed once instead of again for the next turn.
     turns: list[Any] = tx.execute(
         "SELECT id FROM revision NOT INDEXED WHERE id > ? AND thread IS NOT NULL AND seq IS NOT NULL", (last_id,)
     ).fetchall()
@@ -45,26 +47,26 @@ def index_revisions_after(tx: Tx, last_id: int) -> None:
         dialogue_windows.add_turn(tx, row_id)
 
 
-def store_extracted(tx: Tx, row_ids: Sequence[int], found: Sequence[tables.RevisionEntities]) -> None:
-    """Keep what was found in these revisions after their commit: entities, and marks where they have none yet."""
-    tables.store(tx, found)
-    # A revision that was skipped because it had its entities may have lost them to a rebuild since.
-    if skipped := sorted(set(row_ids) - {entities.revision_id for entities in found}):
+def store_extracted(tx: Tx, row_ids: Sequence[int], extracted: Sequence[tables.RevisionEntities]) -> None:
+    """Store the extracted entities of these revisions, and add their near-duplicate marks if missing."""
+    tables.store(tx, extracted)
+    # A revision that was skipped because it already had entities may have lost them in a rebuild since.
+    if skipped := sorted(set(row_ids) - {entities.revision_id for entities in extracted}):
         tables.derive(tx, skipped)
     near_duplicates.add_missing_marks(tx, row_ids)
     tx.executemany("DELETE FROM pending WHERE task = ? AND revision_id = ?", [(EXTRACT, row_id) for row_id in row_ids])
 
 
 def queue_outdated_graph(tx: Tx) -> None:
-    """Empty a graph that earlier rules made, and queue its facts to be read again."""
+    """If the graph was built with older rules, clear it and queue all current facts for extraction."""
     if tables.is_outdated(tx):
         tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE retired_at IS NULL", (EXTRACT,))
         tables.clear(tx)
-        vector_store.renew_epoch(tx)  # tells a mirror that derived data changed without a ledger entry
+        vector_store.renew_epoch(tx)  # signals to mirrors a change that has no ledger entry
 
 
 def retire_revision(tx: Tx, row_id: int) -> None:
-    """A revision is believed no more. Text and vectors stay, for those who ask what was believed."""
+    """Update the indexes for a revision that is no longer current. Text and vectors stay, for history queries."""
     dialogue_windows.remove_turn(tx, row_id)
     near_duplicates.remove(tx, row_id)
     tables.remove(tx, row_id)
@@ -74,9 +76,10 @@ def retire_revision(tx: Tx, row_id: int) -> None:
 
 
 def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:
-    """These revisions go to another project, which is what `move` does. Entities and marks follow after the commit.
+    """Update the indexes while `move` moves these revisions to another project.
 
-    The text index holds the project of each row. Where many go, it is faster to make it anew than to take them out.
+    Entities and marks follow after the commit. The full-text index stores each row's project, and is rebuilt if many
+    rows move.
     """
     if len(row_ids) * JOINED_ONE_IN < integer(tx, "SELECT count(*) FROM revision"):
         _move_few(tx, row_ids, move)
@@ -93,7 +96,7 @@ def move_revisions(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> 
 
 
 def queue_revision(tx: Tx, row_id: int) -> None:
-    """A revision is in another project, or is believed again: its entities and links are found after the commit."""
+    """Queue entity extraction and linking for a revision that changed project or became current again."""
     tx.execute("INSERT OR IGNORE INTO pending VALUES (?, ?)", (EXTRACT, row_id))
     updates.queue_again(tx, [row_id])
 
@@ -106,14 +109,14 @@ def _move_few(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:
     move()
     for row_id, index in indexed:
         full_text.add(tx, row_id, index)
-    # Once all are there: they may stand between turns of a thread of the same name.
+    # Add the turns only after all have moved, since they may interleave with a thread of the same name.
     for row_id in row_ids:
         if value(tx, "SELECT retired_at IS NULL FROM revision WHERE id = ?", (row_id,)):
             dialogue_windows.add_turn(tx, row_id)
 
 
 def remove_revision(tx: Tx, row_id: int) -> None:
-    """A revision's row is about to be deleted for good, and with it everything that was made from it."""
+    """Delete all data derived from a revision that is about to be deleted."""
     dialogue_windows.remove_turn(tx, row_id)
     full_text.remove(tx, row_id)
     near_duplicates.remove(tx, row_id)
@@ -125,9 +128,9 @@ def remove_revision(tx: Tx, row_id: int) -> None:
 
 
 def rebuild(tx: Tx) -> int:
-    """Make all of it anew but the vectors, and note which of those are missing. Returns the number of revisions.
+    """Rebuild all derived data except vectors, and queue missing vectors. Return the number of revisions.
 
-    Vectors stay: they are made from texts that do not change. Their segments are packed anew.
+    Vectors stay valid because revision texts never change. Their segments are packed again.
     """
     dialogue_windows.rebuild(tx)
     full_text.rebuild(tx)

@@ -1,4 +1,4 @@
-"""Changing facts: insert, revise, retract, erase. Each change and its ledger entry are one transaction."""
+"""Changes to facts: insert, revise, retract, erase. Each change and its ledger entry share one transaction."""
 
 import hashlib
 from functools import lru_cache
@@ -19,17 +19,17 @@ from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView, clamp_clock_step, effective_now
 from cortex.retrieval.index import full_text
 
-# After how many revisions what they are looked up by goes from the small indexes of the latest into the large ones.
+# After this many revisions, lookup keys move from the small indexes of recent rows into the main indexes.
 SETTLED_TOGETHER = 2_000
-# How many revisions share a group in the index of tails. A move writes the pages of one group; a lookup tries them all.
+# The number of revisions per group in the index of id tails. A flush writes to one group, and a lookup tries all.
 TAIL_GROUP_ROWS = 8_000
 
-# Over `revision`: the rows in both parts of the index of fingerprints, the recent ones and the others.
+# A condition on `revision` that covers both parts of the fingerprint index, recent rows and older ones.
 FINGERPRINTED = "(is_recent = 1) IN (0, 1) AND retired_at IS NULL"
 
 
 class Inserted(NamedTuple):
-    """A fact with the numbers of its revision and project, whether it was there already, and whether that was not."""
+    """The result of an insert: the fact, its row ids, and whether it was a duplicate or created its project."""
 
     fact: Fact
     row_id: int
@@ -39,34 +39,35 @@ class Inserted(NamedTuple):
 
 
 def insert(
-    tx: Tx, log: LogAppender, new: RevisionContent, said: near_duplicates.TextFingerprint | None = None
+    tx: Tx, log: LogAppender, new: RevisionContent, fingerprint: near_duplicates.TextFingerprint | None = None
 ) -> Inserted:
-    """Store a fact, unless it is there already: then nothing changes.
+    """Store a fact, unless it is a duplicate.
 
-    Near duplicates are found by `said`, which is of its content; without it, that follows after the commit.
+    `fingerprint` is that of the content, and is used to find near duplicates. Without it, the marks are added after the
+    commit.
 
-    A duplicate has the same project, type, content, key, thread and seq, is believed, and covers the same time: the
-    very interval when the caller dated it, else any that is open now. What a briefing sets apart is no duplicate for
-    somebody whose facts it does not: it would stay apart, though they say the same.
+    A duplicate is a current fact with the same project, type, content, key, thread and seq. It must also cover the same
+    time: exactly the same interval if the caller dated the new fact, and otherwise any interval that is open now. An
+    unvouched fact is not a duplicate for a trusted author, because briefings would keep setting it apart.
     """
     new = date_from_recording(new, log.ts)
-    known = projects.find_number(tx, new.project)
-    project_id = projects.create(tx, new.project) if known is None else known
+    existing_project = projects.find_number(tx, new.project)
+    project_id = projects.create(tx, new.project) if existing_project is None else existing_project
     mark = duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
     existing = find_duplicate_row(tx, project_id, mark, new, log.ts, log.actor)
     if existing is not None:
         return Inserted(lookup.get_revision(tx, existing), existing, project_id, duplicate=True, new_project=False)
     tx.execute(INSERT_FACT, (new.id, project_id))
-    placed = log.add(
+    position = log.add(
         "fact", subject=new.id, project=new.project, digest=fact_digest(new.salt, said_by(new)), versioned=True
     )
-    row_id = _write(tx, new, project_id, 1, None, placed, log.actor, mark, said)
-    fact = _fact(new, 1, placed, log.actor)
-    return Inserted(fact, row_id, project_id, duplicate=False, new_project=known is None)
+    row_id = _write_revision(tx, new, project_id, 1, None, position, log.actor, mark, fingerprint)
+    fact = _make_fact(new, 1, position, log.actor)
+    return Inserted(fact, row_id, project_id, duplicate=False, new_project=existing_project is None)
 
 
 def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | None:
-    """The id of the fact that is there already, of which `new` by `actor` would be a duplicate."""
+    """Return the id of the existing fact that `new`, stored by `actor`, would duplicate."""
     project_id = projects.find_number(tx, new.project)
     if project_id is None:
         return None
@@ -74,16 +75,18 @@ def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | 
     existing = find_duplicate_row(tx, project_id, mark, new, effective_now(tx, now), actor)
     if existing is None:
         return None
-    found = value(tx, "SELECT fact_id FROM revision WHERE id = ?", (existing,))
-    assert isinstance(found, str)
-    return found
+    fact_id = value(tx, "SELECT fact_id FROM revision WHERE id = ?", (existing,))
+    assert isinstance(fact_id, str)
+    return fact_id
 
 
 def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | None) -> Fact:
-    """Replace what is believed of a fact by `new`; the revision before it stays readable in the history."""
-    row_id, number, rev, project_id = _current(tx, new.id, if_revision)
-    new = structs.replace(new, project=_name(tx, project_id))  # it may have been renamed since this was decided
-    placed = log.add(
+    """Make `new` the current revision of a fact. The previous revision stays in the history."""
+    row_id, number, rev, project_id = _read_current(tx, new.id, if_revision)
+    new = structs.replace(
+        new, project=_read_project_name(tx, project_id)
+    )  # the project may have been renamed in the meantime
+    position = log.add(
         "revise",
         subject=new.id,
         project=new.project,
@@ -91,42 +94,44 @@ def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | No
         parent=rev,
         versioned=True,
     )
-    _retire(tx, row_id, placed)
+    _retire(tx, row_id, position)
     mark = duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    _write(tx, new, project_id, number + 1, rev, placed, log.actor, mark, near_duplicates.fingerprint(new.content))
-    return _fact(new, number + 1, placed, log.actor)
+    _write_revision(
+        tx, new, project_id, number + 1, rev, position, log.actor, mark, near_duplicates.fingerprint(new.content)
+    )
+    return _make_fact(new, number + 1, position, log.actor)
 
 
 def retract(tx: Tx, log: LogAppender, fact_id: str, if_revision: int | None) -> Fact:
-    """End the belief in a fact; its history stays."""
-    row_id, _, rev, project_id = _current(tx, fact_id, if_revision)
-    placed = log.add("retract", subject=fact_id, project=_name(tx, project_id), parent=rev)
-    _retire(tx, row_id, placed)
+    """Retract a fact. Its history stays."""
+    row_id, _, rev, project_id = _read_current(tx, fact_id, if_revision)
+    position = log.add("retract", subject=fact_id, project=_read_project_name(tx, project_id), parent=rev)
+    _retire(tx, row_id, position)
     return lookup.get_revision(tx, row_id)
 
 
 def erase(tx: Tx, log: LogAppender, fact_id: str) -> tuple[int, EntryPosition]:
-    """Delete text, salt and index rows of every revision, and the reasons of votes on them.
+    """Delete the text, salt and index rows of every revision of a fact, and the reasons of votes on it.
 
-    Returns how many revisions there were and the ledger entry.
+    Return the number of revisions and the position of the ledger entry.
     """
     row = tx.execute("SELECT project_id, erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()
     if row is None or row[1] is not None:
-        raise NotFound(f"there is no fact {fact_id}", "it may have been forgotten already")
+        raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten already")
     revisions = [r[0] for r in tx.execute("SELECT id FROM revision WHERE fact_id = ?", (fact_id,))]
     for number in revisions:
         derived_data.remove_revision(tx, number)
     tx.execute("DELETE FROM revision WHERE fact_id = ?", (fact_id,))
     tx.execute("DELETE FROM vote_reason WHERE fact = ?", (fact_id,))
     change_versions.mark_forgotten(tx)
-    placed = log.add("erase", subject=fact_id, project=_name(tx, row[0]))
-    # The number of its newest revision is free again, so that what moves with it must not wait for that number.
-    tx.execute("UPDATE fact SET erased_at = ?, tail = ? WHERE id = ?", (placed.ts, plain(fact_id)[::-1], fact_id))
-    return len(revisions), placed
+    position = log.add("erase", subject=fact_id, project=_read_project_name(tx, row[0]))
+    # Set the tail now. Deleting revisions frees their row ids, so the next `flush_recent` may be a long way off.
+    tx.execute("UPDATE fact SET erased_at = ?, tail = ? WHERE id = ?", (position.ts, plain(fact_id)[::-1], fact_id))
+    return len(revisions), position
 
 
 def date_from_recording(new: RevisionContent, recorded_at: str) -> RevisionContent:
-    """A fact without a date of its own is true from when it is recorded, though the clock stepped back before."""
+    """Make an undated fact valid from the time it is recorded, even if the clock stepped back in between."""
     if new.dated or new.valid_from == recorded_at:
         return new
     since = clamp_clock_step(new.valid_from, recorded_at)
@@ -135,65 +140,71 @@ def date_from_recording(new: RevisionContent, recorded_at: str) -> RevisionConte
     return structs.replace(new, valid_from=since)
 
 
-def _current(tx: Tx, fact_id: str, if_revision: int | None) -> tuple[int, int, str, int]:
+def _read_current(tx: Tx, fact_id: str, if_revision: int | None) -> tuple[int, int, str, int]:
     row = tx.execute(
         "SELECT id, number, rev, project_id, retired_at FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1",
         (fact_id,),
     ).fetchone()
     if row is None:
-        raise NotFound(f"there is no fact {fact_id}", "it may have been forgotten")
+        raise NotFound(f"no such fact: {fact_id}", "it may have been forgotten")
     row_id, number, rev, project_id, retired_at = row
     if if_revision is not None and if_revision != number:
         raise RevisionConflict(
-            f"fact {fact_id} is at revision {number}, not {if_revision}", "read it again and decide anew"
+            f"fact {fact_id} is at revision {number}, not {if_revision}", "read it again, then retry"
         )
     if retired_at is not None:
         raise Conflict(f"fact {fact_id} was retracted at {retired_at}", "store it again if it is true after all")
     return row_id, number, rev, project_id
 
 
-def _retire(tx: Tx, row_id: int, placed: EntryPosition) -> None:
+def _retire(tx: Tx, row_id: int, position: EntryPosition) -> None:
     tx.execute(
         "UPDATE revision SET retired_at = ?, retired_log = ?, retired_idx = ? WHERE id = ?",
-        (placed.ts, placed.log, placed.idx, row_id),
+        (position.ts, position.log, position.idx, row_id),
     )
     derived_data.retire_revision(tx, row_id)
 
 
-def _write(
+def _write_revision(
     tx: Tx,
     new: RevisionContent,
     project_id: int,
     number: int,
     parent: str | None,
-    placed: EntryPosition,
+    position: EntryPosition,
     actor: str,
     mark: int,
-    said: near_duplicates.TextFingerprint | None,
+    fingerprint: near_duplicates.TextFingerprint | None,
 ) -> int:
-    tx.execute(INSERT_REVISION, revision_row(new, project_id, number, parent, placed, actor, mark))
+    tx.execute(INSERT_REVISION, revision_row(new, project_id, number, parent, position, actor, mark))
     turn = new.thread is not None and new.seq is not None
     row_id = tx.last_insert_rowid()
     derived_data.index_revision(tx, row_id, turn=turn)
-    if said is not None:
-        near_duplicates.add(tx, row_id, project_id, said.marks)
+    if fingerprint is not None:
+        near_duplicates.add(tx, row_id, project_id, fingerprint.marks)
     if row_id % SETTLED_TOGETHER == 0:
         flush_recent(tx)
     return row_id
 
 
 def revision_row(
-    new: RevisionContent, project_id: int, number: int, parent: str | None, placed: EntryPosition, actor: str, mark: int
+    new: RevisionContent,
+    project_id: int,
+    number: int,
+    parent: str | None,
+    position: EntryPosition,
+    actor: str,
+    mark: int,
 ) -> tuple[Any, ...]:
-    """The values of INSERT_REVISION; the first two are those of INSERT_FACT."""
+    """Return the values for INSERT_REVISION. The first two are also the values for INSERT_FACT."""
     return (
-        new.id, project_id, number, placed.rev, parent, *said_by(new), actor, placed.ts, new.salt, placed.log,
-        placed.idx, mark, grams(new.content, new.key, new.tags),
+        new.id, project_id, number, position.rev, parent, *said_by(new), actor, position.ts, new.salt, position.log,
+        position.idx, mark, grams(new.content, new.key, new.tags),
     )  # fmt: skip
 
 
 def flush_recent(tx: Tx) -> None:
-    """Put what the latest facts are looked up by into the large indexes, all of it together (db/DESIGN.md)."""
+    """Move the lookup keys of recent facts into the main indexes, in one batch (see db/DESIGN.md)."""
     near_duplicates.flush_recent_marks(tx)
     tx.execute(
         "UPDATE revision INDEXED BY revision_fingerprint SET is_recent = 0"
@@ -205,9 +216,9 @@ def flush_recent(tx: Tx) -> None:
     tx.executemany("UPDATE fact SET tail = ?, tail_group = ? WHERE id = ?", tails)
 
 
-def _fact(new: RevisionContent, number: int, placed: EntryPosition, actor: str) -> Fact:
-    """What was just written, as reading it back would give it."""
-    return lookup.fact_of_row((new.id, new.project, *said_by(new), placed.ts, None, number, actor, False, None))
+def _make_fact(new: RevisionContent, number: int, position: EntryPosition, actor: str) -> Fact:
+    """Return the fact that was just written, without reading it back."""
+    return lookup.fact_of_row((new.id, new.project, *said_by(new), position.ts, None, number, actor, False, None))
 
 
 _COLUMNS = (
@@ -223,7 +234,7 @@ INSERT_REVISION = (
 def duplicate_key(
     project_id: int, kind: str, key: str | None, thread: str | None, seq: int | None, content: str
 ) -> int:
-    """What duplicates have in common, in 64 bits, by which they are looked up."""
+    """Return a 64-bit hash of the fields that duplicates share."""
     text = content.encode()
     frame = _frame_common_labels if key is None and thread is None else _frame_labels
     joined = b"%b%d:%b" % (frame(project_id, kind, key, thread, seq), len(text), text)
@@ -237,22 +248,22 @@ def _frame_labels(*labels: str | int | None) -> bytes:
     return framed
 
 
-# Most facts have only a project and a type. Keys and threads are not kept here, since they may be forgotten.
+# Most facts have only a project and a type. Keys and threads are not cached, since they may be forgotten.
 _frame_common_labels = lru_cache(256)(_frame_labels)
 
 
 def grams(content: str, key: str | None, tags: str) -> str | None:
-    """What a fact has in the index's column for unspaced scripts."""
+    """Return the value of the `grams` column, which indexes scripts that are written without spaces."""
     return full_text.unspaced_grams(f"{content} {key or ''} {tags}")
 
 
 def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent, now: str, actor: str) -> int | None:
-    """The row of the revision that `new` duplicates; `mark` is its `duplicate_key`."""
+    """Return the row of the revision that `new` duplicates. `mark` is the duplicate key of `new`."""
     if value(tx, f"SELECT 1 FROM revision WHERE {FINGERPRINTED} AND fingerprint = ?", (mark,)) is None:
         return None
     visible, bindings = TimeView(as_of=None if new.dated else now).condition()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
-    found = value(
+    row_id = value(
         tx,
         "SELECT r.id FROM revision AS r INDEXED BY revision_fingerprint WHERE r.fingerprint = :fingerprint "
         f"AND {FINGERPRINTED} AND r.project_id = :project_id "
@@ -265,11 +276,11 @@ def find_duplicate_row(tx: Tx, project_id: int, mark: int, new: RevisionContent,
             "valid_until": new.valid_until, "valid_from": new.valid_from, "actor": actor,
         },
     )  # fmt: skip
-    assert found is None or isinstance(found, int)
-    return found
+    assert row_id is None or isinstance(row_id, int)
+    return row_id
 
 
-def _name(tx: Tx, project_id: int) -> str:
+def _read_project_name(tx: Tx, project_id: int) -> str:
     name = value(tx, "SELECT name FROM project WHERE id = ?", (project_id,))
     assert isinstance(name, str)
     return name

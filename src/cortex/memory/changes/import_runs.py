@@ -1,4 +1,4 @@
-"""Importing a file in steps: where each run stands, so that an interrupted one goes on and is counted once."""
+"""The progress of file imports, stored so that an interrupted import can resume and is counted once."""
 
 import hmac
 
@@ -13,7 +13,7 @@ from cortex.memory.model import RevisionContent
 
 
 class ImportRun(Struct, frozen=True, kw_only=True):
-    """One import of one file. `digest` is a keyed hash of its bytes, `position` how many items are dealt with."""
+    """One import of one file. `digest` is a keyed hash of its bytes, and `position` is the number of items done."""
 
     id: str
     project: str
@@ -29,7 +29,7 @@ class ImportRun(Struct, frozen=True, kw_only=True):
 
 
 def find_unfinished(tx: Tx, project: str, digest: bytes, form: str) -> ImportRun | None:
-    """The run of these bytes into this project that was interrupted, if any."""
+    """Return the interrupted import of the same file into this project, if any."""
     row = tx.execute(
         "SELECT i.id, p.name, i.name, i.format, i.digest, i.salt, i.position, i.stored, i.duplicates, i.skipped"
         " FROM import_run AS i JOIN project AS p ON p.id = i.project_id"
@@ -43,9 +43,9 @@ def find_unfinished(tx: Tx, project: str, digest: bytes, form: str) -> ImportRun
 
 
 def advance(tx: Tx, log: LogAppender, run: ImportRun, new: tuple[RevisionContent, ...]) -> ImportRun:
-    """Store the next facts of a run and move it on to `run.position`. Its first step puts an entry in the ledger.
+    """Store the next facts of a run and advance it to `run.position`. The first step adds a ledger entry.
 
-    Raises Conflict where another process works on the same run.
+    Raises Conflict if another process is working on the same run.
     """
     duplicates = restored_facts.store_all(tx, log, new)
     stored = len(restored_facts.list_counted(new)) - duplicates
@@ -54,19 +54,19 @@ def advance(tx: Tx, log: LogAppender, run: ImportRun, new: tuple[RevisionContent
     finished_at = log.ts if run.finished else None
     if row is None:
         digest = hmac.digest(run.salt, run.digest, "sha256")
-        placed = log.add("import", subject=run.id, project=run.project, digest=digest)
+        position = log.add("import", subject=run.id, project=run.project, digest=digest)
         tx.execute(
             "INSERT INTO import_run (id, project_id, name, format, digest, salt, position, stored, duplicates, skipped,"
             " started_at, finished_at, log, idx) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
             (
                 run.id, projects.find_or_create(tx, run.project), run.name, run.format, run.digest, run.salt,
-                moved.position, moved.stored, moved.duplicates, moved.skipped, log.ts, finished_at, placed.log,
-                placed.idx,
+                moved.position, moved.stored, moved.duplicates, moved.skipped, log.ts, finished_at, position.log,
+                position.idx,
             ),
         )  # fmt: skip
         return moved
     if row[0] != run.stored + run.duplicates:
-        raise Conflict(f"another process imports {run.name} as well", "let it finish; importing again is harmless")
+        raise Conflict(f"another process is already importing {run.name}", "let it finish; importing again is harmless")
     tx.execute(
         "UPDATE import_run SET position = ?, stored = ?, duplicates = ?, skipped = ?, finished_at = ? WHERE id = ?",
         (moved.position, moved.stored, moved.duplicates, moved.skipped, finished_at, run.id),

@@ -1,4 +1,4 @@
-"""Two projects become one: the facts of the smaller get the number of the other, in all that bears it."""
+"""Merging of two projects. The rows of the smaller project get the id of the larger one."""
 
 from typing import Any
 
@@ -8,45 +8,45 @@ from cortex.memory import change_versions, projects
 from cortex.memory.changes import derived_data, facts
 from cortex.retrieval.index import vector_store
 
-# What may move when two projects become one.
+# The maximum number of revisions that a merge may move.
 JOINED_REVISIONS_MAX = 10_000
 
 
 def join(tx: Tx, name: str, other: str) -> None:
-    """Let everything of project `other` be in project `name`; the name `other` is free then.
+    """Move everything in project `other` into project `name`, which frees the name `other`.
 
-    Nothing happens where there are not two. Raises TooLarge where neither is small enough for one transaction.
+    Does nothing unless both exist. Raises TooLarge if neither is small enough to move in one transaction.
     """
-    one, two = projects.find_number(tx, name), projects.find_number(tx, other)
-    if one is None or two is None or one == two:
+    first, second = projects.find_number(tx, name), projects.find_number(tx, other)
+    if first is None or second is None or first == second:
         return
-    (size, emptied), (_, kept) = sorted((_revisions(tx, number), number) for number in (one, two))
+    (size, source_id), (_, target_id) = sorted((_count_revisions(tx, number), number) for number in (first, second))
     if size > JOINED_REVISIONS_MAX:
         raise TooLarge(
-            f"{name!r} and {other!r} have more than {JOINED_REVISIONS_MAX:,} revisions each",
+            f"cannot merge {name!r} and {other!r}: each has more than {JOINED_REVISIONS_MAX:,} revisions",
             "choose another name: a search with `all_projects` (`--all-projects`) finds both",
         )
-    rows: list[Any] = tx.execute("SELECT id FROM revision WHERE project_id = ? ORDER BY id", (emptied,)).fetchall()
+    rows: list[Any] = tx.execute("SELECT id FROM revision WHERE project_id = ? ORDER BY id", (source_id,)).fetchall()
     moved = [row_id for (row_id,) in rows]
-    derived_data.move_revisions(tx, moved, lambda: _move(tx, moved, emptied, kept))
-    tx.execute("DELETE FROM project WHERE id = ?", (emptied,))
-    tx.execute("UPDATE project SET name = ? WHERE id = ?", (name, kept))
+    derived_data.move_revisions(tx, moved, lambda: _move(tx, moved, source_id, target_id))
+    tx.execute("DELETE FROM project WHERE id = ?", (source_id,))
+    tx.execute("UPDATE project SET name = ? WHERE id = ?", (name, target_id))
     change_versions.mark_changed(tx, (name,))
 
 
-def _revisions(tx: Tx, project_id: int) -> int:
+def _count_revisions(tx: Tx, project_id: int) -> int:
     return integer(tx, "SELECT count(*) FROM revision WHERE project_id = ?", (project_id,))
 
 
-def _move(tx: Tx, moved: list[int], emptied: int, kept: int) -> None:
-    vector_store.move(tx, emptied, kept)
+def _move(tx: Tx, moved: list[int], source_id: int, target_id: int) -> None:
+    vector_store.move(tx, source_id, target_id)
     for row_id in moved:
-        said: Any = tx.execute(
+        fields: Any = tx.execute(
             "SELECT type, key, thread, seq, content FROM revision WHERE id = ?", (row_id,)
         ).fetchone()
         tx.execute(
             "UPDATE revision SET project_id = ?, fingerprint = ? WHERE id = ?",
-            (kept, facts.duplicate_key(kept, *said), row_id),
+            (target_id, facts.duplicate_key(target_id, *fields), row_id),
         )
     for table in ("fact", "import_run"):
-        tx.execute(f"UPDATE {table} SET project_id = ? WHERE project_id = ?", (kept, emptied))
+        tx.execute(f"UPDATE {table} SET project_id = ? WHERE project_id = ?", (target_id, source_id))

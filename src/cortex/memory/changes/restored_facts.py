@@ -1,8 +1,8 @@
-"""Store facts that come from another Cortex memory, with their history, and recognise them when they come again.
+"""Import of facts with their history from another Cortex database, without duplicates on a repeated import.
 
-A restored fact gets a new id, since the two memories may meet in a cluster later. The id ends like the original, so
-short ids keep working and the index of short ids finds the fact again. If that ending is taken, one that is derived
-from the original and the project serves instead.
+A restored fact gets a new id, since the two databases may later join one cluster. The new id ends like the original, so
+short ids keep working and the short-id index finds the fact again. If that ending is taken, an ending derived from the
+original id and the project is used instead.
 """
 
 import itertools
@@ -32,9 +32,9 @@ _IS_ERASED = (
 
 
 class RestoredFact(RevisionContent, frozen=True, kw_only=True):
-    """The last revision of a fact from elsewhere, with those before it.
+    """The last revision of a fact from another database, with its earlier revisions.
 
-    `keep_ending` is false for a caller with limited reach, who must not learn whether an ending is taken.
+    `keep_ending` is false for a caller with limited project access, who must not learn whether an ending is taken.
     """
 
     origin_id: str
@@ -51,7 +51,7 @@ class _Plan(NamedTuple):
 
 
 class _Version(NamedTuple):
-    """What a revision says, without `meta.imported`, when it was first recorded, and under which foreign id."""
+    """A revision's fields without `meta.imported`, its original recording time, and its original id."""
 
     fields: dict[str, object]
     recorded_at: str
@@ -59,23 +59,23 @@ class _Version(NamedTuple):
 
 
 def list_counted(all_new: Sequence[RevisionContent]) -> list[RevisionContent]:
-    """The facts that are parts of their file: not retracted ones that came `nested` in the line of another."""
+    """Return the facts that count as items of their file. Retracted facts `nested` in another's line do not."""
     return [new for new in all_new if not (isinstance(new, RestoredFact) and new.nested)]
 
 
 def store_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> int:
-    """Store the facts of an import, restored or not, in their order. Returns how many counted ones were known."""
-    known = 0
+    """Store the facts of an import in order, and return how many of the counted ones already existed."""
+    duplicates = 0
     for restored, group in itertools.groupby(all_new, key=lambda new: isinstance(new, RestoredFact)):
         if restored:
-            known += sum(
+            duplicates += sum(
                 not _restore(tx, log, new) and not new.nested for new in group if isinstance(new, RestoredFact)
             )
         else:
             results = list(bulk_insert.insert_all(tx, log, list(group)))
-            known += sum(one.duplicate_of is not None for one in results)
+            duplicates += sum(one.duplicate_of is not None for one in results)
             _pass_pins(tx, log, [one.written for one in results if one.duplicate_of is None])
-    return known
+    return duplicates
 
 
 def _pass_pins(tx: Tx, log: LogAppender, stored: list[RevisionContent]) -> None:
@@ -85,21 +85,21 @@ def _pass_pins(tx: Tx, log: LogAppender, stored: list[RevisionContent]) -> None:
 
 
 def is_known(tx: Tx, new: RevisionContent, now: str, actor: str) -> bool:
-    """Whether `store_all` would change nothing for this fact."""
+    """Check whether `store_all` would change nothing for this fact."""
     if isinstance(new, RestoredFact):
         return _plan(tx, new, now, actor) is None
     return facts.find_duplicate(tx, new, now, actor) is not None
 
 
 def was_forgotten(tx: Tx, origin_id: str, project: str) -> bool:
-    """Whether this fact, or its imported copy, was erased from the project and has not been restored since."""
+    """Check whether this fact or its imported copy was erased from the project and not restored since."""
     endings = derive_endings(origin_id, project)
     erased = [flag for ending in endings for (flag,) in tx.execute(_IS_ERASED, (ending[::-1], project))]
     return bool(erased) and all(erased)
 
 
 def derive_endings(origin_id: str, project: str) -> tuple[str, str]:
-    """The two endings that the id of a restored fact can have."""
+    """Return the two endings that the id of a restored fact can have."""
     return origin_id[-_ENDING_DIGITS:], ids.uuid8(f"{origin_id} {project}")[-_ENDING_DIGITS:]
 
 
@@ -110,7 +110,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
     revisions = [structs.replace(one, id=plan.fact_id, project=new.project) for one in plan.revisions]
     if plan.is_new:
         bulk_insert.insert_unchecked(tx, log, revisions.pop(0))
-        # Otherwise each look-up would go through all the facts that were restored just before.
+        # Index the tail now. Otherwise each lookup would scan all recently restored facts.
         tx.execute("UPDATE fact SET tail = ? WHERE id = ?", (ids.plain(plan.fact_id)[::-1], plan.fact_id))
     for revision in revisions:
         facts.revise(tx, log, revision, None)
@@ -128,13 +128,13 @@ def _plan(tx: Tx, new: RestoredFact, now: str, actor: str) -> _Plan | None:
     update = None
     for fact_id in taken + _find_by_ending(tx, derived):
         history = lookup.history(tx, fact_id)
-        believed = any(one.retired_at is None for one in history)
-        if not history or history[0].project != new.project or not (believed or new.retracted):
+        is_current = any(one.retired_at is None for one in history)
+        if not history or history[0].project != new.project or not (is_current or new.retracted):
             continue
         shared = _count_shared([_describe(one) for one in history], [_describe(one) for one in revisions])
-        if shared == len(revisions) and believed != new.retracted:
+        if shared == len(revisions) and is_current != new.retracted:
             return None
-        if shared is not None and believed:
+        if shared is not None and is_current:
             update = _Plan(fact_id, is_new=False, revisions=revisions[shared:])
     if update is not None or _has_duplicate(tx, new, now, actor):
         return update
@@ -143,27 +143,27 @@ def _plan(tx: Tx, new: RestoredFact, now: str, actor: str) -> _Plan | None:
 
 
 def _has_duplicate(tx: Tx, new: RestoredFact, now: str, actor: str) -> bool:
-    found = None if new.retracted else facts.find_duplicate(tx, new, now, actor)
-    if found is None:
+    duplicate_id = None if new.retracted else facts.find_duplicate(tx, new, now, actor)
+    if duplicate_id is None:
         return False
-    here, arriving = _describe(lookup.current(tx, found)), _describe(new)
-    # Two facts of the other memory stay two where it matters: they differ in a detail, or a slot went A, B, A.
-    return here.first_id in (None, arriving.first_id) or (new.key is None and here.fields == arriving.fields)
+    local, arriving = _describe(lookup.current(tx, duplicate_id)), _describe(new)
+    # Keep two source facts separate if they differ in a detail, or if a fact key went from A to B and back to A.
+    return local.first_id in (None, arriving.first_id) or (new.key is None and local.fields == arriving.fields)
 
 
 def _find_by_ending(tx: Tx, ending: str) -> list[str]:
     return [str(fact_id) for (fact_id,) in tx.execute(_BY_ENDING, {"ending": ending, "tail": ending[::-1]})]
 
 
-def _count_shared(here: list[_Version], arriving: list[_Version]) -> int | None:
-    """How many of the arriving revisions need not be stored; None where both sides changed the fact."""
-    ours, theirs = ([version.fields for version in side] for side in (here, arriving))
+def _count_shared(local: list[_Version], arriving: list[_Version]) -> int | None:
+    """Count the arriving revisions that need not be stored. Return None if both sides changed the fact."""
+    ours, theirs = ([version.fields for version in side] for side in (local, arriving))
     if ours == theirs[: len(ours)]:
         return len(ours)
-    # A revision that was made here inherits `meta.imported`, and with it the time of the one before.
-    untouched = len(here) == 1 or here[-1].recorded_at > here[-2].recorded_at
-    if untouched and ours[-1] != theirs[-1] and arriving[-1].recorded_at > here[-1].recorded_at:
-        return sum(version.recorded_at <= here[-1].recorded_at for version in arriving)
+    # A local revision inherits `meta.imported`, and with it the recording time of the previous revision.
+    untouched = len(local) == 1 or local[-1].recorded_at > local[-2].recorded_at
+    if untouched and ours[-1] != theirs[-1] and arriving[-1].recorded_at > local[-1].recorded_at:
+        return sum(version.recorded_at <= local[-1].recorded_at for version in arriving)
     return len(theirs) if theirs[-1] in ours else None
 
 

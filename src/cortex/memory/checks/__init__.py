@@ -1,1 +1,1 @@
-"""Looking through facts for what is wrong: secrets, contradictions, junk, texts that the ledger does not bear out."""
+"""Checks of facts for secrets, contradictions, junk, and texts that do not match the ledger."""

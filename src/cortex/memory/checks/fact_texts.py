@@ -1,4 +1,4 @@
-"""The text pass: every entry against the fact it recorded, every fact that is held against its entry."""
+"""The text pass of verification: each ledger entry is checked against its fact, and each fact against its entry."""
 
 import hmac
 from collections.abc import Iterable
@@ -15,12 +15,12 @@ from cortex.ledger.findings import Findings
 from cortex.memory import change_order, lookup, marks
 from cortex.memory.changes import facts
 
-# So that a fact with many entries is compared with the merge rule once.
+# The cache size that lets a fact with many entries be compared with the merge rule only once.
 COMPARED_FACTS_KEPT = 50_000
 
 
 class _Entry(NamedTuple):
-    """An entry, the revision that it recorded (if held), and what ended that and what it ended itself."""
+    """A ledger entry, joined with its revision (if stored), that revision's end, and the revision it replaced."""
 
     log: int
     idx: int
@@ -73,17 +73,17 @@ _SINCE = f"{_ENTRIES} WHERE t.log = ? AND t.idx > ? ORDER BY t.idx"
 _OF_FACT = f"{_ENTRIES} WHERE t.subject = ? AND t.kind IN ('fact', 'revise', 'retract')"
 
 
-def _entry(row: tuple[Any, ...]) -> _Entry:
-    """A row of _ENTRIES."""
-    said = dict(zip(FACT_FIELDS, row[-len(FACT_FIELDS) :], strict=True))
-    return _Entry._make((*row[: -len(FACT_FIELDS)], said))
+def _parse_entry(row: tuple[Any, ...]) -> _Entry:
+    """Convert a row of _ENTRIES."""
+    fields = dict(zip(FACT_FIELDS, row[-len(FACT_FIELDS) :], strict=True))
+    return _Entry._make((*row[: -len(FACT_FIELDS)], fields))
 
 
 class _Rule(Protocol):
-    """How number, end and project of revisions follow from the entries."""
+    """The rule by which a revision's number, end and project follow from the ledger entries."""
 
     def check_entry(self, entry: _Entry) -> tuple[str, str] | None:
-        """What is wrong with these in the fact that an entry concerns."""
+        """Return a finding code and message if the entry's fact breaks the rule, else None."""
 
 
 def _choose_rule(tx: Tx) -> _Rule:
@@ -91,7 +91,7 @@ def _choose_rule(tx: Tx) -> _Rule:
 
 
 class _ManyWriters:
-    """In a merged file a fact's rows are compared with what the merge rule derives from all its entries."""
+    """The rule for a merged database: a fact's rows must match what the merge rule derives from all its entries."""
 
     def __init__(self, tx: Tx) -> None:
         from cortex.memory.replication import rule  # a single node never loads it
@@ -104,7 +104,7 @@ class _ManyWriters:
 
 
 class _OneWriter:
-    """Where all logs follow each other, each entry is checked against its neighbours alone."""
+    """The rule for sequential logs: each entry is checked only against its neighbours."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
@@ -116,13 +116,16 @@ class _OneWriter:
     def check_entry(self, entry: _Entry) -> tuple[str, str] | None:
         if entry.kind == "erase":
             if value(self._tx, "SELECT erased_at FROM fact WHERE id = ?", (entry.subject,)) != entry.ts:
-                return "FACT_CHANGED", f"fact {entry.subject} was erased at {entry.ts}, which its row does not say"
+                return (
+                    "FACT_CHANGED",
+                    f"fact {entry.subject}: the ledger erased it at {entry.ts}, but its row does not match",
+                )
             return None
         if entry.kind == "retract" or entry.row is None:
             return _check_ended(entry)
         named = (
             ("its project", entry.held_project, self._find_project(entry)),
-            ("its revision number", entry.number, _number(entry)),
+            ("its revision number", entry.number, _compute_revision_number(entry)),
         )
         return _compare_fields(entry, named) or _check_retired(entry) or _check_ended(entry)
 
@@ -136,9 +139,9 @@ class _OneWriter:
 
 
 class Erasures:
-    """Which facts the ledger says were erased, or a peer has forgotten whose entry is still to come.
+    """The set of erased facts, including those that a peer has forgotten and whose entry has not arrived yet.
 
-    With `whole` all of them, read from the table itself: an index could have been made to name another fact.
+    With `whole`, they are read from the table itself, because an index could have been tampered with.
     """
 
     def __init__(self, tx: Tx, *, whole: bool) -> None:
@@ -159,21 +162,21 @@ _ERASED = "SELECT subject FROM transactions {} WHERE kind = 'erase'"
 
 
 def check(tx: Tx, findings: Findings, *, since: dict[int, int], progress: Progress) -> tuple[int, int]:
-    """Check the entries from `since` (log -> first to check) on. Returns how many revisions and erasures were seen.
+    """Check the entries from `since` (log -> first entry) on. Return the numbers of revisions and erasures seen.
 
-    Where `since` is empty, all of them, and that no fact is held without an entry.
+    If `since` is empty, check all entries, and also that every stored fact has an entry.
     """
-    rule, gone = _choose_rule(tx), Erasures(tx, whole=not since)
+    rule, erasures = _choose_rule(tx), Erasures(tx, whole=not since)
     revisions = erased = done = 0
     total = integer(tx, "SELECT coalesce(sum(size), 0) FROM ledger_log") - sum(since.values())
     logs: list[Any] = tx.execute("SELECT id, origin FROM ledger_log ORDER BY id").fetchall()
     for log, origin in logs:
         last = since.get(log, 0) - 1
         for row in tx.execute(_SINCE, (log, last)):
-            entry = _entry(row)
-            found = _check_entry(tx, entry, rule, gone)
-            if found is not None:
-                findings.add(*found, origin=origin, entry=entry.idx)
+            entry = _parse_entry(row)
+            problem = _check_entry(tx, entry, rule, erasures)
+            if problem is not None:
+                findings.add(*problem, origin=origin, entry=entry.idx)
             revisions += entry.row is not None
             erased += entry.kind == "erase"
             done += 1
@@ -185,21 +188,21 @@ def check(tx: Tx, findings: Findings, *, since: dict[int, int], progress: Progre
 
 
 def is_recorded(tx: Tx, fact_id: str) -> bool:
-    """Whether one fact is what its entries recorded. That says nothing of the ledger itself."""
-    rule, gone = _choose_rule(tx), Erasures(tx, whole=False)
-    entries = [_entry(row) for row in tx.execute(_OF_FACT, (fact_id,))]
-    held = integer(tx, "SELECT count(*) FROM revision WHERE fact_id = ?", (fact_id,))
-    return held == sum(entry.row is not None for entry in entries) and not any(
-        _check_entry(tx, entry, rule, gone) for entry in entries
+    """Check whether one fact matches its ledger entries. This does not verify the ledger itself."""
+    rule, erasures = _choose_rule(tx), Erasures(tx, whole=False)
+    entries = [_parse_entry(row) for row in tx.execute(_OF_FACT, (fact_id,))]
+    stored = integer(tx, "SELECT count(*) FROM revision WHERE fact_id = ?", (fact_id,))
+    return stored == sum(entry.row is not None for entry in entries) and not any(
+        _check_entry(tx, entry, rule, erasures) for entry in entries
     )
 
 
-def _check_entry(tx: Tx, entry: _Entry, rule: _Rule, gone: Erasures) -> tuple[str, str] | None:
+def _check_entry(tx: Tx, entry: _Entry, rule: _Rule, erasures: Erasures) -> tuple[str, str] | None:
     if entry.kind in {"fact", "revise"}:
         try:
-            return _check_recorded(entry, gone) or rule.check_entry(entry)
+            return _check_recorded(entry, erasures) or rule.check_entry(entry)
         except (TypeError, AttributeError):
-            return "FACT_CHANGED", f"fact {entry.subject}: a field is not of the type that it should be"
+            return "FACT_CHANGED", f"fact {entry.subject}: a field has the wrong type"
     if entry.kind == "retract":
         return rule.check_entry(entry)
     if entry.kind == "erase":
@@ -209,79 +212,79 @@ def _check_entry(tx: Tx, entry: _Entry, rule: _Rule, gone: Erasures) -> tuple[st
     return None
 
 
-def _check_recorded(entry: _Entry, gone: Erasures) -> tuple[str, str] | None:
-    """The revision that a `fact` or `revise` entry recorded."""
+def _check_recorded(entry: _Entry, erasures: Erasures) -> tuple[str, str] | None:
+    """Check the revision that a `fact` or `revise` entry recorded."""
     if entry.row is None:
-        return None if entry.subject in gone else ("FACT_MISSING", f"a revision of fact {entry.subject} is gone")
+        return None if entry.subject in erasures else ("FACT_MISSING", f"a revision of fact {entry.subject} is missing")
     if entry.fact_project is None:
-        return "FACT_MISSING", f"fact {entry.subject} has lost its row"
+        return "FACT_MISSING", f"the row of fact {entry.subject} is missing"
     backward = plain(entry.fact_id)[::-1]
     named = (
         ("its id", entry.fact_id, entry.subject),
-        ("its revision's name", entry.held_rev, entry.rev),
-        ("what it replaced", entry.held_parent, entry.parent),
+        ("its revision id", entry.held_rev, entry.rev),
+        ("its parent revision", entry.held_parent, entry.parent),
         ("its author", entry.held_actor, entry.actor),
-        ("when it was recorded", entry.recorded_at, entry.ts),
-        ("its project's number", entry.own_project, entry.fact_project),
-        ("what its short id is looked up by", entry.tail or backward, backward),
+        ("its recording time", entry.recorded_at, entry.ts),
+        ("its project id", entry.own_project, entry.fact_project),
+        ("its short-id index value", entry.tail or backward, backward),
     )
     if (difference := _compare_fields(entry, named)) is not None:
         return difference
     if not hmac.compare_digest(fact_digest(entry.salt, entry.said.values()), entry.digest or b""):
         return "FACT_CHANGED", f"fact {entry.subject}: its text or a field differs from what was recorded"
-    if _marks(entry) != (entry.grams, entry.fingerprint):
+    if _compute_derived_columns(entry) != (entry.grams, entry.fingerprint):
         return (
             "FACT_CHANGED",
-            f"fact {entry.subject}: what finds it by script or as a duplicate is not what its text gives",
+            f"fact {entry.subject}: its n-grams or duplicate key do not match its text",
         )
     return None
 
 
 def _compare_fields(entry: _Entry, named: Iterable[tuple[str, object, object]]) -> tuple[str, str] | None:
-    for what, held, recorded in named:
-        if held != recorded:
-            return "FACT_CHANGED", f"fact {entry.subject}: {what} is {held}, the entry says {recorded}"
+    for label, stored, recorded in named:
+        if stored != recorded:
+            return "FACT_CHANGED", f"fact {entry.subject}: {label} is {stored}, but the ledger entry has {recorded}"
     return None
 
 
 def _check_retired(entry: _Entry) -> tuple[str, str] | None:
-    """What the revision says itself of what ended it."""
+    """Check the revision's retirement columns against the entry that they name."""
     if entry.retired_at != entry.ended_ts or (entry.ended_ts is not None and entry.ended_parent != entry.rev):
-        return "FACT_CHANGED", f"fact {entry.subject}: no entry ended the belief at {entry.retired_at}"
+        return "FACT_CHANGED", f"fact {entry.subject}: no ledger entry matches its retirement at {entry.retired_at}"
     if entry.retired_at is None and (entry.retired_log, entry.retired_idx) != (None, None):
-        return "FACT_CHANGED", f"fact {entry.subject}: it is believed, and its row names an entry that ended that"
+        return "FACT_CHANGED", f"fact {entry.subject}: it is current, but its row names an entry that retired it"
     return None
 
 
-def _marks(entry: _Entry) -> tuple[str | None, int]:
-    """The columns that are made from the others."""
+def _compute_derived_columns(entry: _Entry) -> tuple[str | None, int]:
+    """Recompute the `grams` and `fingerprint` columns."""
     assert entry.own_project is not None
-    said = entry.said
+    fields = entry.said
     mark = facts.duplicate_key(
-        entry.own_project, said["type"], said["key"], said["thread"], said["seq"], said["content"]
+        entry.own_project, fields["type"], fields["key"], fields["thread"], fields["seq"], fields["content"]
     )
-    return facts.grams(said["content"], said["key"], said["tags"]), mark
+    return facts.grams(fields["content"], fields["key"], fields["tags"]), mark
 
 
-def _number(entry: _Entry) -> int:
+def _compute_revision_number(entry: _Entry) -> int:
     if entry.kind == "fact":
         return 1
     return entry.number if entry.before_number is None else entry.before_number + 1
 
 
 def _check_ended(entry: _Entry) -> tuple[str, str] | None:
-    """The revision that a `revise` or `retract` entry ended, where it is still held."""
+    """Check the revision that a `revise` or `retract` entry retired, if it is still stored."""
     if entry.before_number is None or (entry.before_log, entry.before_idx) == (entry.log, entry.idx):
         return None
     return (
         "FACT_CHANGED",
-        f"fact {entry.subject}: revision {entry.before_number} ended here and is believed all the same",
+        f"fact {entry.subject}: this entry retired revision {entry.before_number}, but its row does not match",
     )
 
 
 def _check_erased(tx: Tx, entry: _Entry) -> tuple[str, str] | None:
     if value(tx, "SELECT 1 FROM revision WHERE fact_id = ?", (entry.subject,)):
-        return "FACT_CHANGED", f"fact {entry.subject} was erased and is held all the same"
+        return "FACT_CHANGED", f"fact {entry.subject} was erased but is still stored"
     return None
 
 
@@ -290,26 +293,26 @@ def _check_import(tx: Tx, entry: _Entry) -> tuple[str, str] | None:
     if row is None:
         if change_order.is_merged(tx) and not value(tx, "SELECT active FROM ledger_log WHERE id = ?", (entry.log,)):
             return None  # the row stays on the node that read the file
-        return "FACT_MISSING", f"import {entry.subject} has lost its row"
+        return "FACT_MISSING", f"the row of import {entry.subject} is missing"
     if not hmac.compare_digest(hmac.digest(row[0], row[1], "sha256"), entry.digest or b""):
         return "FACT_CHANGED", f"import {entry.subject}: its file is not the one that was recorded"
     return None
 
 
 def _check_unrecorded(tx: Tx, findings: Findings, matched: int) -> None:
-    """What is held without an entry. Tables are read themselves: an index could have been made to leave rows out."""
-    held = integer(tx, "SELECT count(*) FROM revision NOT INDEXED")
-    if held != matched:
-        findings.add("FACT_CHANGED", f"{held} revisions are held, and entries recorded {matched} of them")
-    for code, told, query in _UNRECORDED:
-        for (what,) in tx.execute(f"{query} LIMIT {limits.FINDINGS_PER_CODE_MAX}"):
-            findings.add(code, told.format(what))
+    """Report rows that have no ledger entry. Indexes are bypassed, since a tampered index could hide rows."""
+    stored = integer(tx, "SELECT count(*) FROM revision NOT INDEXED")
+    if stored != matched:
+        findings.add("FACT_CHANGED", f"{stored} revisions are stored, but only {matched} have a ledger entry")
+    for code, template, query in _UNRECORDED:
+        for (subject,) in tx.execute(f"{query} LIMIT {limits.FINDINGS_PER_CODE_MAX}"):
+            findings.add(code, template.format(subject))
 
 
 _UNRECORDED = (
     (
         "FACT_CHANGED",
-        "no entry recorded a revision of fact {}",
+        "a revision of fact {} has no ledger entry",
         (
             "SELECT r.fact_id FROM revision AS r NOT INDEXED WHERE NOT EXISTS (SELECT 1 FROM transactions AS t"
             " WHERE t.log = r.log AND t.idx = r.idx AND t.kind IN ('fact', 'revise'))"
@@ -317,7 +320,7 @@ _UNRECORDED = (
     ),
     (
         "FACT_CHANGED",
-        "no entry recorded fact {}",
+        "fact {} has no ledger entry",
         (
             "SELECT f.id FROM fact AS f NOT INDEXED WHERE NOT EXISTS (SELECT 1 FROM transactions AS t"
             f" WHERE t.subject = f.id AND (t.kind IN ('fact', 'erase') OR t.kind = 'revise' AND {_MERGED}))"
@@ -325,7 +328,7 @@ _UNRECORDED = (
     ),
     (
         "FACT_CHANGED",
-        "no entry recorded import {}",
+        "import {} has no ledger entry",
         (
             "SELECT i.id FROM import_run AS i NOT INDEXED WHERE NOT EXISTS (SELECT 1 FROM transactions AS t"
             " WHERE t.log = i.log AND t.idx = i.idx AND t.subject = i.id AND t.kind = 'import')"
@@ -333,7 +336,7 @@ _UNRECORDED = (
     ),
     (
         "FACT_MISSING",
-        "fact {} is marked as erased, and no entry says so",
+        "fact {} is marked as erased, but the ledger has no erase entry for it",
         (
             "SELECT f.id FROM fact AS f NOT INDEXED WHERE f.erased_at IS NOT NULL AND NOT EXISTS"
             " (SELECT 1 FROM transactions AS t WHERE t.subject = f.id AND t.kind = 'erase')"

@@ -1,4 +1,4 @@
-"""What is no fact: greetings, fragments and the passing state of some work, as models leave them behind. In English."""
+"""Detection of junk that models store: greetings, fragments and passing work status. English only."""
 
 import re
 from collections.abc import Collection, Sequence
@@ -24,22 +24,22 @@ _PASSING = re.compile(
     r"(?:running|failing|passing|green|red|broken))\b",
     re.IGNORECASE,
 )
-# Every match of _PASSING has one of these. Looking for them takes a tenth of its time.
+# Every match of _PASSING contains one of these cues, and searching for them is ten times faster.
 _PASSING_CUES = re.compile(r" now| moment| speak|currently |still |running|failing|passing|green| red|broken")
 
 
-def why_junk(text: str, said: Sequence[str], words: Collection[str], *, named: bool) -> str | None:
-    """Why a text has nothing to say to whoever reads it later; None where it has.
+def why_junk(text: str, tokens: Sequence[str], words: Collection[str], *, named: bool) -> str | None:
+    """Return why a text is useless to a later reader, or None if it is not junk.
 
-    `said` are its words in their order, of which the first POLITE_WORDS_MAX + 1 are enough; `words` are those that
-    count. One that is `named`, by a key or a thread, may be short: the name says the rest.
+    `tokens` are its words in order, of which the first POLITE_WORDS_MAX + 1 are enough. `words` are its content words.
+    A fact that is `named` by a key or thread may be short, since the name gives the context.
     """
-    if not named and len(said) <= POLITE_WORDS_MAX and _POLITE.issuperset(said):
-        return "it is politeness alone"
+    if not named and len(tokens) <= POLITE_WORDS_MAX and _POLITE.issuperset(tokens):
+        return "it is only a greeting or acknowledgement"
     if _BEGUN.match(text) or (_PASSING_CUES.search(text.lower()) and _PASSING.search(text)):
-        return "it tells of a moment that has passed"
+        return "it describes a temporary state"
     if named:
         return None
     if len(words) < 2:
-        return "it is one word" if len(said) == 1 else "it says too little on its own"
-    return "it breaks off" if text.endswith((":", ",", "...", "…")) else None
+        return "it is one word" if len(tokens) == 1 else "it says too little on its own"
+    return "it is incomplete" if text.endswith((":", ",", "...", "…")) else None

@@ -1,4 +1,4 @@
-"""The text pass over the votes log: what was voted on against the transactions ledger and the facts that are held."""
+"""The text pass over the votes log: the voted texts are checked against the ledger and the stored facts."""
 
 import hmac
 from dataclasses import dataclass
@@ -17,8 +17,8 @@ from cortex.votes import events
 from cortex.votes.events import FactResolved
 
 
-class _Said(NamedTuple):
-    """What a vote or a resolution says of the text that it is about."""
+class _Claim(NamedTuple):
+    """The fact text that a vote or resolution claims to be about."""
 
     event_id: str
     fact: str
@@ -41,114 +41,114 @@ _RECORDED = (
 
 @dataclass(frozen=True, slots=True)
 class VotedTextsChecked:
-    """How many texts were compared, each once; how many reasons the leaves speak of, and how many of them are held."""
+    """Counts of distinct compared `texts`, of reasons `given` in the log, and of those still `held` here."""
 
     texts: int = 0
     held: int = 0
     given: int = 0
-    # Texts that were voted on and have not arrived from their node.
+    # Voted texts that have not arrived from their node yet.
     absent: int = 0
 
 
 def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Progress) -> VotedTextsChecked:
-    """Check what the leaves from index `since` on are about.
+    """Check the texts and reasons that the leaves from index `since` on refer to.
 
-    Where `since` is 0 also that no reason is held without a leaf. A reason need not be here: a ballot may be handed in
-    with its digest alone.
+    If `since` is 0, also check that every stored reason has a leaf. A reason may be missing, because a ballot can be
+    submitted with only the reason's digest.
     """
     # Hashes, since the texts of a million votes would take a lot of memory.
     seen: set[int] = set()
     texts: set[int] = set()
     absent: set[int] = set()
     erased = Erasures(tx, whole=since == 0)
-    held_count = given = done = 0
+    stored_count = reason_count = done = 0
     total = integer(tx, "SELECT size FROM vote_log") - since
     rows: Any = tx.execute(_LEAVES, (since,))
     while chunk := list(islice(rows, limits.TEXT_CHUNK_LEAVES)):
         for row in chunk:
-            said = _said(row)
-            if said is None:
+            claim = _parse_claim(row)
+            if claim is None:
                 continue
-            mark = hash((said.fact, said.digest, said.author))
-            held = _held_reason(tx, said) if said.reason is not None or row[1] == "resolve" else None
-            held_count += held is not None
-            given += said.reason is not None
-            wrong = (
-                None if mark in seen else _check_text(tx, said, erased, texts, absent),
-                None if held is None else _check_reason(said, held, erased),
+            mark = hash((claim.fact, claim.digest, claim.author))
+            stored = _read_reason(tx, claim) if claim.reason is not None or row[1] == "resolve" else None
+            stored_count += stored is not None
+            reason_count += claim.reason is not None
+            problems = (
+                None if mark in seen else _check_text(tx, claim, erased, texts, absent),
+                None if stored is None else _check_reason(claim, stored, erased),
             )
             seen.add(mark)
-            for found in filter(None, wrong):
-                findings.add(*found, origin=origin, entry=row[0] - 1)
+            for problem in filter(None, problems):
+                findings.add(*problem, origin=origin, entry=row[0] - 1)
         done += len(chunk)
         progress(done, total, "voted facts")
     if since == 0:
         for (event_id,) in tx.execute(_UNRECORDED):
-            findings.add("REASON_CHANGED", f"no entry recorded the reason of {event_id}", origin=origin)
-    return VotedTextsChecked(len(texts), held_count, given, len(absent))
+            findings.add("REASON_CHANGED", f"the reason of {event_id} has no entry in the votes log", origin=origin)
+    return VotedTextsChecked(len(texts), stored_count, reason_count, len(absent))
 
 
-def _said(row: tuple[Any, ...]) -> _Said | None:
-    """None for an event that is none, which the integrity pass says."""
-    _, kind, fact, digest, author, reason, event_id, given = row
+def _parse_claim(row: tuple[Any, ...]) -> _Claim | None:
+    """Return the claim of a leaf, or None for a malformed event, which the integrity pass reports."""
+    _, kind, fact, digest, author, reason, event_id, encoded = row
     if kind == "vote":
-        return None if digest is None else _Said(event_id, fact, digest, author, reason)
+        return None if digest is None else _Claim(event_id, fact, digest, author, reason)
     try:
-        event = events.decode(kind, (given or "").encode())
+        event = events.decode(kind, (encoded or "").encode())
     except Invalid:
         return None
     if not isinstance(event, FactResolved):
         return None
-    told = None if event.reason_digest is None else bytes.fromhex(event.reason_digest)
-    return _Said(event_id, event.fact, bytes.fromhex(event.fact_digest), None, told)
+    reason_digest = None if event.reason_digest is None else bytes.fromhex(event.reason_digest)
+    return _Claim(event_id, event.fact, bytes.fromhex(event.fact_digest), None, reason_digest)
 
 
-def _check_text(tx: Tx, said: _Said, erased: Erasures, texts: set[int], absent: set[int]) -> tuple[str, str] | None:
-    """What is wrong with a text. One that is compared is added to `texts`, one that has not arrived to `absent`."""
-    rows: list[Any] = tx.execute(_RECORDED, (said.fact, said.digest)).fetchall()
+def _check_text(tx: Tx, claim: _Claim, erased: Erasures, texts: set[int], absent: set[int]) -> tuple[str, str] | None:
+    """Return the problem with a voted text, if any. Add it to `texts` if compared, or to `absent` if not here yet."""
+    rows: list[Any] = tx.execute(_RECORDED, (claim.fact, claim.digest)).fetchall()
     if not rows:
         if value(tx, "SELECT cluster FROM member") is None and not change_order.is_merged(tx):
-            return _explain_unrecorded(tx, said)
-        # Votes and facts travel separately: the text may be under way, or lost with its node.
-        absent.add(hash((said.fact, said.digest)))
+            return _explain_unrecorded(tx, claim)
+        # Votes and facts replicate separately, so the text may be in transit, or lost with its node.
+        absent.add(hash((claim.fact, claim.digest)))
         return None
-    if said.author is not None and said.author not in {row[0] for row in rows}:
-        return "FACT_CHANGED", f"fact {said.fact} is by {rows[0][0]}, the vote says {said.author}"
+    if claim.author is not None and claim.author not in {row[0] for row in rows}:
+        return "FACT_CHANGED", f"fact {claim.fact} is by {rows[0][0]}, but the vote names {claim.author}"
     for _, holder, salt, *fields in rows:
         if holder is None:
-            if said.fact not in erased:
-                return "FACT_MISSING", f"the revision of fact {said.fact} that was voted on is gone"
+            if claim.fact not in erased:
+                return "FACT_MISSING", f"the revision of fact {claim.fact} that was voted on is missing"
             continue
-        texts.add(hash((said.fact, said.digest)))
-        if holder != said.fact or not _is_text(salt, fields, said.digest):
-            return "FACT_CHANGED", f"fact {said.fact}: its text or a field is not what was voted on"
+        texts.add(hash((claim.fact, claim.digest)))
+        if holder != claim.fact or not _matches_digest(salt, fields, claim.digest):
+            return "FACT_CHANGED", f"fact {claim.fact}: its text or a field is not what was voted on"
     return None
 
 
-def _explain_unrecorded(tx: Tx, said: _Said) -> tuple[str, str]:
-    if value(tx, "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact'", (said.fact,)) is None:
-        return "FACT_MISSING", f"nothing here recorded fact {said.fact}, which was voted on"
-    return "FACT_CHANGED", f"fact {said.fact} never had the text that was voted on"
+def _explain_unrecorded(tx: Tx, claim: _Claim) -> tuple[str, str]:
+    if value(tx, "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact'", (claim.fact,)) is None:
+        return "FACT_MISSING", f"fact {claim.fact} was voted on but is not in the ledger"
+    return "FACT_CHANGED", f"fact {claim.fact} never had the text that was voted on"
 
 
-def _is_text(salt: bytes, fields: list[Any], digest: bytes) -> bool:
+def _matches_digest(salt: bytes, fields: list[Any], digest: bytes) -> bool:
     try:
         return hmac.compare_digest(fact_digest(salt, fields), digest)
     except (TypeError, AttributeError):
-        return False  # a field that is not of its type
+        return False  # a field has the wrong type
 
 
-def _held_reason(tx: Tx, said: _Said) -> tuple[Any, ...] | None:
-    row: Any = tx.execute("SELECT fact, salt, reason FROM vote_reason WHERE event_id = ?", (said.event_id,)).fetchone()
+def _read_reason(tx: Tx, claim: _Claim) -> tuple[Any, ...] | None:
+    row: Any = tx.execute("SELECT fact, salt, reason FROM vote_reason WHERE event_id = ?", (claim.event_id,)).fetchone()
     return None if row is None else tuple(row)
 
 
-def _check_reason(said: _Said, held: tuple[Any, ...], erased: Erasures) -> tuple[str, str] | None:
-    fact, salt, reason = held
-    if fact != said.fact or said.reason != events.reason_digest(salt, reason):
-        return "REASON_CHANGED", f"the reason of {said.event_id} is not the one that was recorded"
+def _check_reason(claim: _Claim, stored: tuple[Any, ...], erased: Erasures) -> tuple[str, str] | None:
+    fact, salt, reason = stored
+    if fact != claim.fact or claim.reason != events.reason_digest(salt, reason):
+        return "REASON_CHANGED", f"the reason of {claim.event_id} is not the one that was recorded"
     if fact in erased:
-        return "REASON_CHANGED", f"fact {fact} was forgotten and the reason of {said.event_id} is held all the same"
+        return "REASON_CHANGED", f"fact {fact} was forgotten, but the reason of {claim.event_id} is still stored"
     return None
 
 

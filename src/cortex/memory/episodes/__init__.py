@@ -1,1 +1,1 @@
-"""Episodes, which say how a piece of work went, and the patterns that are drawn from them."""
+"""Episodes, which record how a piece of work went, and the patterns derived from them."""

@@ -1,4 +1,4 @@
-"""Select a pattern's evidence: the episodes with a stated or tested outcome, without rollbacks."""
+"""Selection of a pattern's evidence: episodes with a stated or tested outcome, excluding rollbacks."""
 
 import re
 from collections.abc import Iterable, Sequence
@@ -8,11 +8,11 @@ from msgspec import structs
 from cortex.memory.episodes.model import Episode
 from cortex.memory.search.near_duplicates import words
 
-# How many episodes before a rollback may be the change that it undid.
+# The number of episodes before a rollback that are searched for the change that it undid.
 ROLLBACK_REACH_EPISODES = 200
-# The share of the shorter task's words that a rollback and its change have in common.
+# The fraction of the shorter task's words that a rollback must share with the change that it undid.
 _SHARED_WORDS_MIN = 0.5
-# Cutting words short makes "migration" and "migrating" one word, in most languages with endings.
+# Truncation gives "migration" and "migrating" the same stem, and works in most languages with suffixes.
 _STEM_CHARS = 5
 # The task of a saved session lists its commit subjects, with commas between them.
 _ROLLBACK = re.compile(
@@ -24,24 +24,24 @@ _CUE_STEMS = frozenset({"rever", "undo", "undid", "rollb", "roll", "rolle", "rol
 
 
 def list_stems(text: str) -> frozenset[str]:
-    """The words of a text as they are compared."""
+    """Return the word stems by which texts are compared."""
     return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in words(text) if not word.isdigit())
 
 
 def order_by_time(episode: Episode) -> tuple[str, str]:
-    """The sort key of episodes."""
+    """Return the key that sorts episodes chronologically."""
     return episode.happened_at, episode.id
 
 
 def is_rollback(task: str) -> bool:
-    """Whether a task says that it undoes a change. English only."""
+    """Check whether a task says that it undoes a change. English only."""
     return bool(_ROLLBACK.search(task))
 
 
 def select_evidence(episodes: Iterable[Episode]) -> list[Episode]:
-    """The episodes that count, the oldest first.
+    """Return the episodes that count as evidence, oldest first.
 
-    A change that was rolled back counts as a failure, and the success of its rollback does not count.
+    A change that was rolled back counts as a failure, and the rollback itself is left out.
     """
     ordered = sorted(episodes, key=order_by_time)
     undone: set[str] = set()
@@ -65,7 +65,7 @@ def select_evidence(episodes: Iterable[Episode]) -> list[Episode]:
 
 
 def _find_change(subject: frozenset[str], rollback: Episode, earlier: Sequence[Episode]) -> Episode | None:
-    """The episode whose task fits best, and of equals the latest. Without any, the last one in the same units."""
+    """Find the episode that a rollback undid: the latest best match by task, or the last change to the same symbols."""
     changes = [one for one in reversed(earlier) if not is_rollback(one.task)]
     best = max(changes, key=lambda one: _measure_overlap(subject, one.task), default=None)
     if best and _measure_overlap(subject, best.task):
@@ -75,7 +75,7 @@ def _find_change(subject: frozenset[str], rollback: Episode, earlier: Sequence[E
 
 
 def _measure_overlap(subject: frozenset[str], task: str) -> float:
-    """0 unless the task is about the subject. One shared word is enough only if either has no other."""
+    """Return the word overlap, or 0 if it is too small. One shared word is enough only if a side has just one."""
     stems = list_stems(task)
     shared, shorter = len(subject & stems), min(len(subject), len(stems))
     is_enough = shared >= max(1, min(2, shorter), _SHARED_WORDS_MIN * shorter)

@@ -1,4 +1,4 @@
-"""Episodes and patterns are facts of those types, whose `meta` holds their parts under the name of the type."""
+"""Episodes and patterns. Both are facts whose `meta` holds their data under the name of their type."""
 
 import re
 from typing import Annotated, Any, Literal, TypeAlias, TypeVar
@@ -17,13 +17,13 @@ EPISODE_UNITS_MAX = 100
 _NAMED_UNITS_MAX = 8
 
 EpisodeOutcome: TypeAlias = Literal["success", "partial", "failure", "unknown"]
-# An outcome is assumed if it was neither stated nor tested, as that of a merge without a check.
+# An outcome is assumed if it was neither stated nor tested, such as that of a merge without a check.
 OutcomeBasis: TypeAlias = Literal["stated", "tested", "assumed"]
 _Count = Annotated[int, Meta(ge=0, le=1_000_000)]
 
 
 class EpisodeData(Struct, frozen=True, kw_only=True):
-    """How a piece of work went. `units` are addresses; `patterns` are the ids of those that it followed."""
+    """The record of a piece of work. `units` are symbol addresses, and `patterns` are the ids of followed patterns."""
 
     task: str
     outcome: EpisodeOutcome
@@ -33,7 +33,7 @@ class EpisodeData(Struct, frozen=True, kw_only=True):
     basis: OutcomeBasis = "stated"
 
     def format_content(self) -> str:
-        """The text of its fact."""
+        """Return the content of the episode's fact."""
         lines = [self.task, f"Outcome: {self.outcome}", *(f"Lesson: {lesson}" for lesson in self.lessons)]
         return "\n".join([*lines, f"Touched: {name_units(self.units)}"] if self.units else lines)
 
@@ -48,7 +48,7 @@ class Episode(EpisodeData, frozen=True, kw_only=True):
 
 
 class PatternData(Struct, frozen=True, kw_only=True):
-    """What episodes that went alike have in common. `evidence` has their ids, the oldest first."""
+    """The common traits of similar episodes. `evidence` holds their ids, oldest first."""
 
     task: str
     units: list[str]
@@ -59,11 +59,10 @@ class PatternData(Struct, frozen=True, kw_only=True):
     last_used: str
 
     def describe_success(self) -> str:
-        """The success rate in words."""
         return f"succeeded in {self.successes} of {len(self.evidence)} episodes ({self.success_rate:.0%})"
 
     def format_content(self) -> str:
-        """The text of its fact."""
+        """Return the content of the pattern's fact."""
         where = f" in {name_units(self.units)}" if self.units else ""
         return "\n".join(
             [f"Work like “{self.task}”{where} {self.describe_success()}.", *map("Lesson: {}".format, self.lessons)]
@@ -79,13 +78,13 @@ class WorkPattern(PatternData, frozen=True, kw_only=True):
 
 
 def name_units(units: list[str]) -> str:
-    """The first units, and how many more there are."""
+    """List the first symbols, and count the rest."""
     more = len(units) - _NAMED_UNITS_MAX
     return ", ".join(units[:_NAMED_UNITS_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 def read_data(fact: Fact, kind: type[D], **more: Any) -> D | None:
-    """The parts of an episode or pattern; None for a fact that only has the type."""
+    """Return the data of an episode or pattern, or None if the fact's `meta` has no valid data."""
     data = (fact.meta or {}).get(fact.type)
     try:
         return msgspec.convert(data | more, kind) if isinstance(data, dict) else None
@@ -94,29 +93,29 @@ def read_data(fact: Fact, kind: type[D], **more: Any) -> D | None:
 
 
 def read_episode(fact: Fact) -> Episode:
-    """The episode of a fact. One that was stored as plain text has an unknown outcome."""
-    known: dict[str, Any] = {
+    """Return a fact as an episode. An episode stored as plain text has an unknown outcome."""
+    common: dict[str, Any] = {
         "id": fact.id,
         "project": fact.project,
         "actor": fact.actor,
         "happened_at": fact.valid_from,
     }
-    episode = read_data(fact, Episode, **known)
+    episode = read_data(fact, Episode, **common)
     is_saved = (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
     if episode is None and is_saved:
-        return Episode(**msgspec.structs.asdict(parse_session(fact.content)), **known)
+        return Episode(**msgspec.structs.asdict(parse_session(fact.content)), **common)
     if episode is None:
-        return Episode(task=fact.content, outcome="unknown", basis="assumed", **known)
+        return Episode(task=fact.content, outcome="unknown", basis="assumed", **common)
     if not is_saved or "basis" in (fact.meta or {})[fact.type]:
         return episode
-    # Earlier versions took any commit for a success, and did not record whether tests had passed too.
+    # Older versions counted any commit as a success, and did not record whether tests had passed.
     if episode.outcome == "unknown" or (episode.outcome == "success" and read_commit_subjects(fact.content)):
         return msgspec.structs.replace(episode, outcome="unknown", basis="assumed")
     return msgspec.structs.replace(episode, basis="tested")
 
 
 def parse_session(content: str) -> EpisodeData:
-    """The episode in the text that a hook saved. The text does not say how the work ended."""
+    """Parse the episode text that a hook saved. The text does not include the outcome."""
     return EpisodeData(
         task=read_commit_subjects(content) or content.partition("\n")[0],
         outcome="unknown",
@@ -126,7 +125,7 @@ def parse_session(content: str) -> EpisodeData:
 
 
 def read_commit_subjects(content: str) -> str:
-    """The subjects of the commits in the text that a hook saved, with commas between them."""
+    """Return the comma-separated commit subjects in the text that a hook saved."""
     return re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", _read_list(content, kept_sessions.COMMITS))
 
 
@@ -135,14 +134,14 @@ def _read_list(content: str, name: str) -> str:
 
 
 def is_drawn(fact: Fact) -> bool:
-    """Whether a fact is a pattern whose text Cortex wrote, and nobody has revised."""
+    """Check whether a fact is a pattern whose text Cortex generated and that has not been edited."""
     data = read_data(fact, PatternData) if fact.type == PATTERN else None
     # A briefing reads only the beginning of a long text.
     return data is not None and data.format_content().startswith(fact.content)
 
 
 def read_pattern(fact: Fact) -> PatternData:
-    """The pattern of a fact. One that was stored as plain text has no evidence until an episode follows it."""
+    """Return a fact as a pattern. A plain-text pattern has no evidence until an episode follows it."""
     return read_data(fact, PatternData) or PatternData(
         task=fact.content, units=[], lessons=[], evidence=[], successes=0, success_rate=0.0, last_used=fact.valid_from
     )

@@ -1,4 +1,4 @@
-"""Grouping episodes that went alike, by their words and units, and ranking the patterns that result. Pure."""
+"""Pure functions that group similar episodes by their words and symbols, and rank the resulting patterns."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -14,13 +14,13 @@ from cortex.memory.episodes.evidence import list_stems, order_by_time
 from cortex.memory.episodes.model import Episode, PatternData
 from cortex.memory.search.near_duplicates import likeness
 
-# Episodes went alike if tasks or lessons share half their words, or fewer words and also code.
+# Episodes are similar if their tasks or lessons share half their words. Shared code lowers that threshold.
 LIKENESS_MIN = 0.5
 SHARED_UNITS_WEIGHT = 0.35
 SHARED_FILES_WEIGHT = 0.1
 EVIDENCE_MAX = 200
 HALF_LIFE_DAYS = 30
-# The part of its rank that a pattern keeps, however long it is unused.
+# The fraction of its rank that a pattern keeps, however long it is unused.
 FADED_MIN = 0.1
 
 _COMPARED_MEMBERS = 3
@@ -38,19 +38,19 @@ class _Traits(NamedTuple):
 
 @dataclass
 class EpisodeGroup:
-    """Episodes that went alike, and the id of their pattern if they have one."""
+    """Similar episodes, and the id of their pattern if they have one."""
 
     pattern_id: str | None = None
     episodes: list[Episode] = field(default_factory=list)
 
     @property
     def is_pattern(self) -> bool:
-        """Two episodes are enough if they have a lesson to pass on; else it takes three."""
+        """True for three or more episodes, or for two if there is a lesson."""
         return len(self.episodes) >= (2 if any(episode.lessons for episode in self.episodes) else 3)
 
 
 def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[str]]) -> list[EpisodeGroup]:
-    """Patterns keep their `evidence`. Other episodes join the patterns that they followed, or the most alike group."""
+    """Group episodes. Patterns keep their `evidence`, and other episodes join a followed pattern or the best match."""
     by_id = {episode.id: episode for episode in episodes}
     traits = {episode.id: _describe(episode) for episode in by_id.values()}
     groups = [EpisodeGroup(key, [by_id[one] for one in ids if one in by_id]) for key, ids in evidence.items()]
@@ -69,7 +69,7 @@ def group_episodes(episodes: Sequence[Episode], evidence: Mapping[str, Sequence[
 
 
 def summarize_group(group: EpisodeGroup) -> PatternData:
-    """The pattern of a group: its first task, the units of most episodes, and the commonest and latest lessons."""
+    """Build a group's pattern from its first task, its common symbols, and its most frequent and recent lessons."""
     episodes = sorted(group.episodes, key=order_by_time)[-EVIDENCE_MAX:]
     units = Counter(unit for episode in episodes for unit in dict.fromkeys(episode.units))
     lessons = Counter(lesson for episode in reversed(episodes) for lesson in episode.lessons)
@@ -86,17 +86,17 @@ def summarize_group(group: EpisodeGroup) -> PatternData:
 
 
 def recount_pattern(pattern: PatternData, episodes: Sequence[Episode]) -> PatternData:
-    """The pattern with the figures of these episodes, and with its own task."""
+    """Recompute a pattern from these episodes, keeping its task."""
     if not episodes:
         return structs.replace(pattern, lessons=[], evidence=[], successes=0, success_rate=0.0)
     return structs.replace(summarize_group(EpisodeGroup(episodes=list(episodes))), task=pattern.task)
 
 
 def rank_pattern(pattern: PatternData, now: str) -> float:
-    """The success rate, smoothed so that little evidence counts for little, times a factor that fades without use."""
+    """Return the success rate, smoothed for small samples, times a factor that decays without use."""
     try:
         days = (times.parse(now) - times.parse(times.canonical(pattern.last_used))).total_seconds() / 86_400
-    except Invalid:  # anybody can write `meta`
+    except Invalid:  # callers can put any value in `meta`
         days = float("inf")
     recency = FADED_MIN + (1 - FADED_MIN) * float(0.5 ** (max(0, days) / HALF_LIFE_DAYS))
     return round((min(pattern.successes, len(pattern.evidence)) + 1) / (len(pattern.evidence) + 2) * recency, 6)
@@ -107,14 +107,14 @@ def _describe(episode: Episode) -> _Traits:
     return _Traits(list_stems(episode.task), list_stems(" ".join(episode.lessons)), frozenset(episode.units), files)
 
 
-def _compare_with_group(one: _Traits, group: EpisodeGroup, traits: Mapping[str, _Traits]) -> float:
-    """Only the first members count, so that a group cannot drift to another subject step by step."""
-    return max((_compare(one, traits[member.id]) for member in group.episodes[:_COMPARED_MEMBERS]), default=0)
+def _compare_with_group(candidate: _Traits, group: EpisodeGroup, traits: Mapping[str, _Traits]) -> float:
+    """Compare only with the group's first members, so that the group cannot drift to another subject."""
+    return max((_compare(candidate, traits[member.id]) for member in group.episodes[:_COMPARED_MEMBERS]), default=0)
 
 
 def _compare(one: _Traits, other: _Traits) -> float:
-    said = max(likeness(one.task, other.task), likeness(one.lessons, other.lessons))
-    if not said or one.files.isdisjoint(other.files):
-        return said
+    text_score = max(likeness(one.task, other.task), likeness(one.lessons, other.lessons))
+    if not text_score or one.files.isdisjoint(other.files):
+        return text_score
     units, files = likeness(one.units, other.units), likeness(one.files, other.files)
-    return said + SHARED_UNITS_WEIGHT * units + SHARED_FILES_WEIGHT * files
+    return text_score + SHARED_UNITS_WEIGHT * units + SHARED_FILES_WEIGHT * files

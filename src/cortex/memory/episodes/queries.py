@@ -1,4 +1,4 @@
-"""Reading the facts of episodes and patterns."""
+"""Queries for episodes and patterns."""
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
@@ -12,32 +12,32 @@ from cortex.memory.model import Fact
 from cortex.memory.project_access import ProjectAccess
 from cortex.memory.time_view import TimeView
 
-# A briefing shows a drawn pattern only with so many episodes.
+# A briefing shows a derived pattern only if it has at least this many episodes.
 BRIEFED_EVIDENCE_MIN = 2
 
 _BY_TYPE = "FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_type ON r.project_id = p.id"
 
 
 def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView) -> Iterator[Fact]:
-    """The facts of one type, the latest first. Turns of imported dialogues have the type episode, and are left out."""
-    narrow, given = filters.condition()
+    """Yield the facts of one type, latest first. Imported dialogue turns, which have the type episode, are skipped."""
+    narrow, params = filters.condition()
     visible, bindings = view.condition()
     rows = tx.execute(
         f"SELECT r.id {_BY_TYPE} WHERE r.type = :kind AND r.thread IS NULL AND {narrow} AND {visible}"
         " ORDER BY r.valid_from DESC, r.rev DESC",
-        {**given, **bindings, "kind": kind},
+        {**params, **bindings, "kind": kind},
     ).fetchall()
     read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
     return (lookup.fact_of_row(row) for row_id in rows for row in tx.execute(read, row_id).fetchall())
 
 
 def read_episodes(tx: Tx, filters: lookup.Filters, view: TimeView) -> Iterator[Episode]:
-    """The episodes, the latest first."""
+    """Yield the episodes, latest first."""
     return map(read_episode, read_facts(tx, EPISODE, filters, view))
 
 
 def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
-    """The last revision of each pattern of a project, also of those that were retracted or have ended."""
+    """Return the last revision of each pattern of a project, including retracted and ended patterns."""
     rows = tx.execute(
         f"SELECT DISTINCT r.fact_id {_BY_TYPE} WHERE p.name = ? AND r.type = ? ORDER BY r.fact_id",
         (project, PATTERN),
@@ -46,7 +46,7 @@ def read_all_patterns(tx: Tx, project: str) -> list[Fact]:
 
 
 def is_unsupported(transactions: Iterable[Tx], view: TimeView, fact: Fact) -> bool:
-    """Whether a fact is a drawn pattern with too little evidence, or with figures that its episodes do not bear out."""
+    """Check whether a fact is a derived pattern with too little evidence, or with counts that its episodes refute."""
     if not is_drawn(fact):
         return False
     pattern = read_pattern(fact)
@@ -63,13 +63,13 @@ def is_unsupported(transactions: Iterable[Tx], view: TimeView, fact: Fact) -> bo
 
 
 def map_imported_ids(facts: Iterable[Fact]) -> dict[str, str]:
-    """The ids of imported facts, by the ids that they had where they were exported."""
+    """Map the original ids of imported facts to their ids in this database."""
     origins = ((fact.id, (fact.meta or {}).get("imported")) for fact in facts)
     return {str(origin.get("id")): fact_id for fact_id, origin in origins if isinstance(origin, dict)}
 
 
 def find_drawn_from(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess) -> list[str]:
-    """The other facts that are patterns and, in any revision, quote one of these as their evidence."""
+    """Return the ids of other patterns that cite one of these facts as evidence, in any revision."""
     within, bindings = reach.condition("p.name")
     rows = tx.execute(
         "WITH episode AS MATERIALIZED (SELECT fact_id, meta ->> '$.imported.id' AS origin, project_id FROM revision"

@@ -1,1 +1,1 @@
-"""People, files, packages and symbols that facts speak of, and how they are related."""
+"""The entity graph: the people, files, packages and symbols that facts mention, and their relations."""

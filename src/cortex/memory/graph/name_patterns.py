@@ -1,6 +1,6 @@
-"""What one piece of a text, between two spaces, is by its form: an address, a file, a package, a symbol, a date.
+"""Classification of a whitespace-separated token as a URL, file, package, symbol or date.
 
-Every pattern is given a piece of bounded length, so that a text takes time by its length alone.
+Every pattern runs on a token of bounded length, so the total time is linear in the length of the text.
 """
 
 import re
@@ -12,7 +12,7 @@ from cortex.memory.graph import word_lists
 
 PIECE_CHARS_MAX = 2_048
 
-# Numbers beyond these are no years.
+# Numbers outside this range are not treated as years.
 _YEARS = (1800, 2199)
 
 _BEFORE = "([{<\"'“‘«‹„*#|¿¡–—…,;:!?"
@@ -43,30 +43,30 @@ _VERSION_END = re.compile(r"[\d.]+[a-z]?\d*")
 
 
 def strip_marks(piece: str) -> tuple[str, str, str]:
-    """A piece as the marks before it, itself, and the marks after it."""
-    kept = piece.lstrip(_BEFORE)
-    core = kept.rstrip(_AFTER)
-    after = kept[len(core) :]
+    """Split a token into leading punctuation, core and trailing punctuation."""
+    rest = piece.lstrip(_BEFORE)
+    core = rest.rstrip(_AFTER)
+    after = rest[len(core) :]
     if core.endswith("(") and after.startswith(")"):
-        return piece[: len(piece) - len(kept)], f"{core})", after[1:]
-    return piece[: len(piece) - len(kept)], core, after
+        return piece[: len(piece) - len(rest)], f"{core})", after[1:]
+    return piece[: len(piece) - len(rest)], core, after
 
 
 def classify(core: str, *, code: bool = False) -> tuple[str, str] | None:
-    """Kind and name of what has a form that tells it; `code` says that its author marked it as code."""
+    """Return the entity kind and name of a token, or None. `code` is true if the author marked it as code."""
     if "://" in core:
-        return _address(core)
+        return _classify_url(core)
     if core[0] == "@":
-        return _at(core, code=code)
+        return _classify_at_name(core, code=code)
     if core[0].isdigit():
-        return _date(core)
+        return _classify_date(core)
     if ("=" in core or "@" in core) and (pinned := _PINNED.fullmatch(core)):
         return "package", pinned[1]
-    return _path(core) or _symbol(core, code=code)
+    return _classify_path(core) or _classify_symbol(core, code=code)
 
 
 def installed_package(core: str) -> str | None:
-    """The package that an argument of an installer names."""
+    """Return the package that an installer's argument names."""
     if pinned := _PINNED.fullmatch(core):
         return pinned[1]
     name = core.partition("[")[0]
@@ -77,23 +77,23 @@ def installed_package(core: str) -> str | None:
 
 
 def has_hump(word: str) -> bool:
-    """Whether a word is written in letters of both cases as names in code are: `userId`, `HTTPServer`."""
+    """Check whether a word is in camel case, like `userId` or `HTTPServer`."""
     return word.isascii() and word.isalnum() and not word.isupper() and _HUMP.search(word) is not None
 
 
 def date_entity(year: int, month: int, number: int | None) -> tuple[str, str] | None:
-    """A date as an entity; None for one that the calendar has not."""
+    """Return a date as an entity kind and name, or None if the date is invalid."""
     if not _YEARS[0] <= year <= _YEARS[1]:
         return None
     try:
-        found = date(year, month, 1 if number is None else number)
+        day = date(year, month, 1 if number is None else number)
     except ValueError:
         return None
-    return "date", found.isoformat() if number is not None else found.isoformat()[:7]
+    return "date", day.isoformat() if number is not None else day.isoformat()[:7]
 
 
 def clean_name(name: str) -> str | None:
-    """A name as it is kept: on one line, composed. None where it is empty, too long, or not printable."""
+    """Normalise a name to one line in NFC. Return None if it is empty, too long or not printable."""
     flat = " ".join(name[: 4 * limits.ENTITY_NAME_CHARS_MAX].split())
     if not flat.isascii():
         flat = unicodedata.normalize("NFC", flat)
@@ -101,20 +101,24 @@ def clean_name(name: str) -> str | None:
 
 
 def comparison_key(name: str) -> str:
-    """What names that differ in nothing but letter case and width have in common."""
+    """Return a key that is equal for names that differ only in case and character width."""
     return name.lower() if name.isascii() else unicodedata.normalize("NFKC", name).casefold()
 
 
-def _address(core: str) -> tuple[str, str] | None:
-    found = _URL.search(core)
-    if found is None:
+def _classify_url(core: str) -> tuple[str, str] | None:
+    match = _URL.search(core)
+    if match is None:
         return None
-    # What may be secret stays out of a name: user and password, and all that follows the path.
-    place = found[2].rstrip(_AFTER + "(/")
-    return ("url", f"{found[1].lower()}://{place}") if place and (place[0].isalnum() or place[0] == "[") else None
+    # The user, password and everything after the path are left out, since they may be secret.
+    location = match[2].rstrip(_AFTER + "(/")
+    return (
+        ("url", f"{match[1].lower()}://{location}")
+        if location and (location[0].isalnum() or location[0] == "[")
+        else None
+    )
 
 
-def _at(core: str, *, code: bool) -> tuple[str, str] | None:
+def _classify_at_name(core: str, *, code: bool) -> tuple[str, str] | None:
     if _SCOPED.fullmatch(core):
         return "package", core
     if (pinned := _PINNED.fullmatch(core)) and "/" in core:
@@ -124,41 +128,41 @@ def _at(core: str, *, code: bool) -> tuple[str, str] | None:
     return "person", core
 
 
-def _date(core: str) -> tuple[str, str] | None:
-    if found := _ISO.fullmatch(core):
-        return date_entity(int(found[1]), int(found[2]), int(found[3]) if found[3] else None)
-    if found := _DOTTED_DATE.fullmatch(core):
-        return date_entity(int(found[3]), int(found[2]), int(found[1]))
-    return _path(core)
+def _classify_date(core: str) -> tuple[str, str] | None:
+    if match := _ISO.fullmatch(core):
+        return date_entity(int(match[1]), int(match[2]), int(match[3]) if match[3] else None)
+    if match := _DOTTED_DATE.fullmatch(core):
+        return date_entity(int(match[3]), int(match[2]), int(match[1]))
+    return _classify_path(core)
 
 
-def _path(core: str) -> tuple[str, str] | None:
-    """A file or folder, a web site, or a dotted name that is known."""
+def _classify_path(core: str) -> tuple[str, str] | None:
+    """Recognise a file or folder, a website, or a well-known dotted name."""
     if "." not in core and "/" not in core and "\\" not in core and core.lower() not in word_lists.FILE_NAMES:
         return None
-    found = _LINE.sub("", core)
-    low = found.lower()
+    path = _LINE.sub("", core)
+    low = path.lower()
     if low in word_lists.DOTTED_NAMES:
-        return "name", found
-    if not _FILE.fullmatch(found) or ".." in found.lstrip("./\\"):
+        return "name", path
+    if not _FILE.fullmatch(path) or ".." in path.lstrip("./\\"):
         return None
-    parts = [part for part in found.replace("\\", "/").split("/") if part not in {"", ".", "~", ".."}]
-    if parts and _is_file(found, parts):
-        return "file", found.removeprefix("./")
+    parts = [part for part in path.replace("\\", "/").split("/") if part not in {"", ".", "~", ".."}]
+    if parts and _is_file(path, parts):
+        return "file", path.removeprefix("./")
     return ("url", low) if len(parts) == 1 and _is_site(low) else None
 
 
-def _is_file(found: str, parts: list[str]) -> bool:
+def _is_file(path: str, parts: list[str]) -> bool:
     last = parts[-1].lower()
     stem, dot, ending = last.rpartition(".")
     if last in word_lists.FILE_NAMES:
         return True
     if dot and ending in word_lists.EXTENSIONS and not _VERSION_END.fullmatch(stem):
-        # One letter after a dot is as often an abbreviation.
+        # A single letter after a dot is just as often an abbreviation.
         return len(ending) > 1 or len(parts) > 1 or len(stem) > 1
-    if found[0] in "/\\":
+    if path[0] in "/\\":
         return len(parts) > 1 and parts[0].lower() in word_lists.ROOTS
-    if found.startswith(("~/", "./", "../")) or found[1:3] in {":\\", ":/"}:
+    if path.startswith(("~/", "./", "../")) or path[1:3] in {":\\", ":/"}:
         return True
     return len(parts) > 1 and parts[0] in word_lists.FOLDERS
 
@@ -172,15 +176,15 @@ def _is_site(low: str) -> bool:
     )
 
 
-def _symbol(core: str, *, code: bool) -> tuple[str, str] | None:
-    if found := _CALL.fullmatch(core):
-        name, inside = found[1], found[2]
-        telling = inside == ")" or code or not name.isalpha() or has_hump(name)
-        return ("symbol", name) if telling and len(name) > 1 and "." != name[-1] != ":" else None
+def _classify_symbol(core: str, *, code: bool) -> tuple[str, str] | None:
+    if match := _CALL.fullmatch(core):
+        name, inside = match[1], match[2]
+        is_code = inside == ")" or code or not name.isalpha() or has_hump(name)
+        return ("symbol", name) if is_code and len(name) > 1 and "." != name[-1] != ":" else None
     if _SCOPE.fullmatch(core):
         return "symbol", core
     if "." in core:
-        return _dotted(core, code=code)
+        return _classify_dotted(core, code=code)
     if "_" in core:
         return ("symbol", core) if _SNAKE.fullmatch(core) else None
     if has_hump(core) and len(core) > 2:
@@ -191,7 +195,7 @@ def _symbol(core: str, *, code: bool) -> tuple[str, str] | None:
     return None
 
 
-def _dotted(core: str, *, code: bool) -> tuple[str, str] | None:
+def _classify_dotted(core: str, *, code: bool) -> tuple[str, str] | None:
     parts = core.split(".")
     if not _DOTTED.fullmatch(core) or not all(len(part) > 1 for part in parts):
         return None

@@ -1,9 +1,9 @@
-"""The words that say how two entities are related, as predicates of a small vocabulary."""
+"""The phrases that express relations between entities, mapped to a small vocabulary of predicates."""
 
 TOGETHER = "mentioned_with"
 
-# What is said of the entity before the words and the one after them; with `<` it is said the other way round.
-_SAID = {
+# The phrases of each predicate. A leading `<` means that the phrase has subject and object swapped.
+_PHRASES = {
     "uses": "uses, use, used, is using, are using, is built with, was built with, is written in, is implemented with",
     "<uses": "is used by, are used by, used by",
     "depends_on": "depends on, depend on, relies on, rely on, requires, require, is based on, runs on, run on,"
@@ -34,12 +34,12 @@ _SAID = {
 }
 _MEANINGS = {
     phrase.strip(): (said.lstrip("<"), said.startswith("<"))
-    for said, phrases in _SAID.items()
+    for said, phrases in _PHRASES.items()
     for phrase in phrases.split(",")
 }
-PREDICATES = tuple(dict.fromkeys(said.lstrip("<") for said in _SAID))
+PREDICATES = tuple(dict.fromkeys(said.lstrip("<") for said in _PHRASES))
 
-# Words that change nothing of what is related.
+# Words that do not affect the relation.
 _FILLERS = frozenset(
     {
         "the", "a", "an", "our", "its", "their", "his", "her", "my", "your", "now", "also", "currently", "mostly",
@@ -47,25 +47,25 @@ _FILLERS = frozenset(
     }
 )  # fmt: skip
 WORDS_MAX = 8
-# Where more words than the name follow the object, it is not the name that the sentence speaks of: "is a Django app".
+# These predicates apply only if the name ends the phrase. In "is a Django app", Django is not the object.
 WHOLE_OBJECTS = frozenset({"is_a", "owns", "created_by", "fixed_by", "works_at"})
 
 
 def predicate_said(words: list[str]) -> tuple[str, bool] | None:
-    """The predicate that `words` between two names say, and whether it is said the other way round."""
+    """Return the predicate for the words between two names, and whether subject and object are swapped."""
     if not 0 < len(words) <= WORDS_MAX:
         return None
     if words[-1] in {"a", "an"} and words[0] == "is":
-        kept = [word for word in words if word not in _FILLERS or word in {"a", "an"}]
-        if len(kept) == 2:
+        significant = [word for word in words if word not in _FILLERS or word in {"a", "an"}]
+        if len(significant) == 2:
             return "is_a", False
     return _MEANINGS.get(" ".join(word for word in words if word not in _FILLERS))
 
 
 def predicate_stated(predicate: str) -> tuple[str, bool] | None:
-    """The predicate that a caller states in own words, and whether it is said the other way round.
+    """Map a caller's predicate to the vocabulary, and return it with whether subject and object are swapped.
 
-    A word that the vocabulary has not stands for itself. None for what no predicate can be.
+    An unknown predicate is kept in snake case. An invalid one gives None.
     """
     words = predicate.casefold().replace("_", " ").replace("-", " ").split()
     known = _MEANINGS.get(" ".join(words))

@@ -1,4 +1,4 @@
-"""Reading a text into sentences: rows of plain words, marks, and names that stand out by their form or capitals."""
+"""A parser that splits text into sentences of plain words, punctuation and names."""
 
 import re
 from collections.abc import Iterator
@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from cortex.memory import kept_sessions
 from cortex.memory.graph import name_patterns, word_lists
 
-# Scripts without spaces, and their marks.
+# Scripts that are written without spaces, and their punctuation.
 _UNSPACED = (
     "\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff\u3000-\u30ff\u31f0-\u31ff\u3400-\u4dbf\u4e00-\u9fff"
     "\uac00-\ud7af\uf900-\ufaff\uff00-\uff0f\uff1a-\uff20\uff5b-\uff9f\U00020000-\U0003ffff"
@@ -16,7 +16,7 @@ _PIECE = re.compile(rf"`([^`]{{1,200}})`|([{_UNSPACED}]+)|([^\s`{_UNSPACED}]+|`)
 _UNSPACED_END = re.compile("[。！？｡]")
 _CAPITAL = re.compile("[^\\W\\d_](?:[^\\W_]|['’&+.-]|[\u0300-\u036f]){0,60}")
 _DAY = re.compile(r"(\d{1,2})(?:st|nd|rd|th)?")
-# What stands before a sentence without being part of it: "2)", "#41", "[ci]", a commit's hash.
+# Labels that precede a sentence without being part of it: "2)", "#41", "[ci]" or a commit hash.
 _HASH = re.compile(r"(?=[a-f]*\d)[0-9a-f]{7,40}")
 _LABEL = re.compile(r"[(#]{0,2}\d{1,6}\)|#\d{1,7}|\(?[a-z]\)|\[[a-z0-9][\w./-]{0,30}\]")
 _TICKET = re.compile(r"\[?[A-Z]{2,10}-\d{1,7}\]?")
@@ -34,7 +34,7 @@ _BREAKS = frozenset(",()[]{}<>|–—›‹")
 _POSSESSIVES = ("'s", "’s")
 _ACRONYM_CHARS_MAX = 10
 _PACKAGES_MAX = 10
-# What is no word of a sentence, where relations are looked for.
+# Placeholders for unparsed text and for punctuation. No relation phrase contains them.
 OPAQUE, BREAK = "…", ","
 _COMMON = word_lists.OPENING_WORDS | word_lists.PLAIN_WORDS
 _QUOTES = frozenset("\"'“‘«(")
@@ -42,7 +42,7 @@ _COMMITS = f"{kept_sessions.COMMITS}: "
 
 
 def _inflect(word: str, *endings: str) -> set[str]:
-    """A word and its regular forms: "tidy" gives "tidies" and "tidied"."""
+    """Return a word and its regular forms: "tidy" gives "tidies" and "tidied"."""
     stem = f"{word[:-1]}i" if word[-1] == "y" and word[-2] not in "aeou" else word
     return {word, *(stem.removesuffix("e") + end if end[0] == "e" else stem + end for end in endings)}
 
@@ -56,7 +56,7 @@ _OPENERS = word_lists.OPENING_WORDS.union(
 
 @dataclass(slots=True, eq=False)
 class Name:
-    """A name as it stands in a sentence. `capital`: only its capitals tell it; `unsure`: and it begins a sentence."""
+    """A name in a sentence. `capital`: only capitals mark it as a name. `unsure`: it also begins the sentence."""
 
     name: str
     kind: str
@@ -71,7 +71,7 @@ Row = list[str | Name]
 
 @dataclass(slots=True)
 class Sentence:
-    """Words, marks and names in their order. `titled`: capitals in it tell nothing; `lower`: some word has none."""
+    """Words, punctuation and names in order. `titled`: it is in title case. `lower`: it has a lowercase word."""
 
     items: Row = field(default_factory=list)
     question: bool = False
@@ -80,17 +80,17 @@ class Sentence:
 
 
 def is_name_anywhere(word: str) -> bool:
-    """Whether a capitalised word is a name whatever begins with it: `PostgreSQL`, `EC2`, `Node.js`."""
+    """Check whether a capitalised word is a name even at the start of a sentence: `PostgreSQL`, `EC2`, `Node.js`."""
     return name_patterns.has_hump(word) or not word.replace("-", "").isalpha()
 
 
 def is_number(word: str) -> bool:
-    """Whether a word spells a number: `Five`, `Twenty-one`."""
+    """Check whether a word spells a number: `Five`, `Twenty-one`."""
     return word_lists.NUMBER_WORDS.issuperset(word.lower().split("-"))
 
 
 def _is_opener(low: str) -> bool:
-    """Whether a word that begins a sentence is an ordinary one: `add`, `five`, `caching`, `re-enable`."""
+    """Check whether a sentence's first word is an ordinary word: `add`, `five`, `caching`, `re-enable`."""
     if low in _OPENERS or (len(low) > 4 and low.endswith("ing")):
         return True
     first, _, rest = low.partition("-")
@@ -98,32 +98,32 @@ def _is_opener(low: str) -> bool:
 
 
 def read_sentences(text: str) -> Iterator[Sentence]:
-    """The sentences of `text`, line by line; of code between fences, what it imports and the like."""
+    """Yield the sentences of `text`. Fenced code contributes only its packages, files and URLs."""
     fenced = False
     for line in text.split("\n"):
         if line.lstrip().startswith("```"):
             fenced = not fenced
         elif fenced:
-            yield Sentence(items=_of_code(line))
+            yield Sentence(items=_parse_code_line(line))
         elif line:
-            yield from _Line(line).sentences
+            yield from _LineParser(line).sentences
 
 
-def _of_code(line: str) -> Row:
-    """What a line of code imports or installs, and the files and addresses that it names."""
+def _parse_code_line(line: str) -> Row:
+    """Return the packages that a line of code imports or installs, and the files and URLs that it names."""
     short = line.strip()[: name_patterns.PIECE_CHARS_MAX]
-    found: Row = [*_imported(short)]
+    names: Row = [*_find_imports(short)]
     words = short.split()
     for place, word in enumerate(words):
-        found += (Name(name, "package") for name in _installed(words, place, code=True))
+        names += (Name(name, "package") for name in _find_installed_packages(words, place, code=True))
         core = name_patterns.strip_marks(word)[1]
-        known = name_patterns.classify(core) if core else None
-        if known is not None and known[0] in {"file", "url"}:
-            found.append(Name(known[1], known[0]))
-    return found
+        entity = name_patterns.classify(core) if core else None
+        if entity is not None and entity[0] in {"file", "url"}:
+            names.append(Name(entity[1], entity[0]))
+    return names
 
 
-def _imported(line: str) -> Iterator[Name]:
+def _find_imports(line: str) -> Iterator[Name]:
     if match := _IMPORTS.match(line):
         for part in (match[1] or match[2]).split(","):
             name = part.strip().partition(" ")[0].partition(".")[0]
@@ -133,8 +133,8 @@ def _imported(line: str) -> Iterator[Name]:
         yield Name(match[1], "package")
 
 
-def _installed(words: list[str], place: int, *, code: bool) -> list[str]:
-    """The packages that a command installs whose first word is at `place`."""
+def _find_installed_packages(words: list[str], place: int, *, code: bool) -> list[str]:
+    """Return the packages of the install command that starts at `place`, if there is one."""
     verbs = word_lists.INSTALLERS.get(words[place])
     if verbs is None or place + 2 >= len(words) or words[place + 1] not in verbs:
         return []
@@ -144,7 +144,7 @@ def _installed(words: list[str], place: int, *, code: bool) -> list[str]:
             continue
         _, core, after = name_patterns.strip_marks(word[: name_patterns.PIECE_CHARS_MAX])
         name = name_patterns.installed_package(core) if core else None
-        # Outside of code the command may have ended, and the sentence go on.
+        # In prose, an ordinary word means that the command has ended.
         if name is None or (names and not code and name == core and core.lower() in word_lists.OPENING_WORDS):
             break
         names.append(name)
@@ -153,48 +153,48 @@ def _installed(words: list[str], place: int, *, code: bool) -> list[str]:
     return names
 
 
-class _Line:
-    """One line, read from left to right: `_run` is the capitalised words that may go on to be a name."""
+class _LineParser:
+    """A left-to-right parser for one line. `_run` collects consecutive capitalised words that may form a name."""
 
     def __init__(self, line: str) -> None:
-        self._found = _PIECE.findall(line)
-        # In a script without spaces, a capitalised word is of another script and needs no further sign.
-        self._spaced = line.isascii() or not any(unspaced for _, unspaced, _ in self._found)
+        self._pieces = _PIECE.findall(line)
+        # Amid a script without spaces, a capitalised word is foreign and needs no further evidence of being a name.
+        self._spaced = line.isascii() or not any(unspaced for _, unspaced, _ in self._pieces)
         self._heading = line.startswith("#")
         self._run: list[str] = []
         self._links: list[str] = []
         self._unsure = False
         self._skipped_to = 0
         self._at_start = True
-        # The line of a session's episode that lists commit subjects, with commas between them.
+        # True for the line of a session's episode that lists comma-separated commit subjects.
         self._lists_commits = line.startswith(_COMMITS)
         self.sentences: list[Sentence] = [Sentence(titled=self._heading)]
-        for place, (code, unspaced, piece) in enumerate(self._found):
+        for place, (code, unspaced, piece) in enumerate(self._pieces):
             if place < self._skipped_to:
                 continue
             if piece:
                 self._read_in_context(piece, place)
             elif code:
-                self._code(code)
+                self._read_code(code)
             else:
-                self._foreign(unspaced)
+                self._read_unspaced(unspaced)
         self._flush()
 
     def _read_in_context(self, piece: str, place: int) -> None:
-        """Read a piece, and notice sentences that begin without a full stop before them."""
+        """Read a token, detecting sentences that start without a preceding full stop."""
         if piece[0].islower() and piece.isalpha():
-            self._piece(piece, place)
+            self._read_piece(piece, place)
             return
-        previous = self._found[place - 1][2] if place else ""
+        previous = self._pieces[place - 1][2] if place else ""
         is_hash = _HASH.fullmatch(piece) is not None
         if not self._at_start and self._begins_sentence(piece, previous, place, is_hash=is_hash):
             self._flush()
-            self._end()
+            self._end_sentence()
         is_label = self._at_start and (is_hash or _LABEL.fullmatch(piece) is not None)
-        self._piece(piece, place)
+        self._read_piece(piece, place)
         if is_label:
             self._flush()
-            self._end()
+            self._end_sentence()
 
     def _begins_sentence(self, piece: str, previous: str, place: int, *, is_hash: bool) -> bool:
         if previous.endswith(",") and is_hash:
@@ -202,19 +202,19 @@ class _Line:
         follows_mark = previous in _DASHES or (self._lists_commits and previous.endswith(","))
         if not (follows_mark or piece[0] in _QUOTES or _HASH.fullmatch(previous) or _TICKET.fullmatch(previous)):
             return False
-        # A name may stand here too, so it takes an ordinary word that more words follow: "Add tests", but "Reports".
+        # A name could also appear here, so require an ordinary word followed by more: "Add tests" but not "Reports".
         _, core, after = name_patterns.strip_marks(piece[: name_patterns.PIECE_CHARS_MAX])
-        following = self._found[place + 1][2] if place + 1 < len(self._found) else OPAQUE
+        following = self._pieces[place + 1][2] if place + 1 < len(self._pieces) else OPAQUE
         is_title = not self._lists_commits and following.istitle() and following.lower() in _OPENERS
         return core[:1].isupper() and _is_opener(core.lower()) and not (after or is_title or following == OPAQUE)
 
-    def _piece(self, piece: str, place: int) -> None:
+    def _read_piece(self, piece: str, place: int) -> None:
         if piece.islower() and piece.isalpha():
-            self._plain(piece)
+            self._read_plain_word(piece)
             self.sentences[-1].lower = True
             if piece in word_lists.INSTALLERS:
-                words = [found[2] or OPAQUE for found in self._found[place : place + 2 + _PACKAGES_MAX]]
-                self._put([Name(name, "package") for name in _installed(words, 0, code=False)])
+                words = [found[2] or OPAQUE for found in self._pieces[place : place + 2 + _PACKAGES_MAX]]
+                self._put([Name(name, "package") for name in _find_installed_packages(words, 0, code=False)])
             return
         if len(piece) > name_patterns.PIECE_CHARS_MAX:
             self._put([OPAQUE])
@@ -225,41 +225,41 @@ class _Line:
             if not _BREAKS.isdisjoint(before) and self._items:
                 self._items.append(BREAK)
         if core:
-            self._core(core, after, place, opened=bool(before))
+            self._read_word(core, after, place, opened=bool(before))
         if after and self._skipped_to <= place:
-            self._after(core, after)
+            self._read_punctuation(core, after)
 
-    def _core(self, core: str, after: str, place: int, *, opened: bool) -> None:
+    def _read_word(self, core: str, after: str, place: int, *, opened: bool) -> None:
         possessive = core.endswith(_POSSESSIVES)
         core = core[:-2] if possessive else core
         low = core.lower().replace("’", "'")
         if not core or low in word_lists.PLAIN_WORDS:
-            self._function_word(core, low, place, opened=opened)
+            self._read_function_word(core, low, place, opened=opened)
             return
-        known = None if core.isalpha() and not name_patterns.has_hump(core) else name_patterns.classify(core)
-        if known is not None and (known[0] != "name" or not core[0].isupper()):
-            self._put([Name(known[1], known[0], possessive=possessive)])
+        entity = None if core.isalpha() and not name_patterns.has_hump(core) else name_patterns.classify(core)
+        if entity is not None and (entity[0] != "name" or not core[0].isupper()):
+            self._put([Name(entity[1], entity[0], possessive=possessive)])
         elif "/" in core and all(part[:1].isupper() and part.lower() not in _COMMON for part in core.split("/", 4)):
             for part in core.split("/"):
-                self._core(part, "", place, opened=False)
+                self._read_word(part, "", place, opened=False)
                 self._put([OPAQUE])
         elif core[0].isupper() and "-" in core and core.rpartition("-")[2] in word_lists.NAME_SUFFIXES:
-            self._core(core.rpartition("-")[0], "", place, opened=opened)
+            self._read_word(core.rpartition("-")[0], "", place, opened=opened)
             self._put([OPAQUE])
-        elif not self._capital(core, low, after, possessive=possessive):
-            self._plain(low)
+        elif not self._read_capitalised(core, low, after, possessive=possessive):
+            self._read_plain_word(low)
 
-    def _function_word(self, core: str, low: str, place: int, *, opened: bool) -> None:
-        if low in word_lists.MONTHS and self._month(word_lists.MONTHS[low], place):
+    def _read_function_word(self, core: str, low: str, place: int, *, opened: bool) -> None:
+        if low in word_lists.MONTHS and self._read_date(word_lists.MONTHS[low], place):
             return
         if core[:1].isupper() and not (self._at_start or opened or core.isupper()) and low in word_lists.TITLE_WORDS:
             self.sentences[-1].titled = True
-        self._plain(low)
+        self._read_plain_word(low)
 
-    def _month(self, month: int, place: int) -> bool:
-        """A date of a day, a month and a year, or of the last two, in either order."""
+    def _read_date(self, month: int, place: int) -> bool:
+        """Read a date around a month name: a year and an optional day. Return False if there is no such date."""
         following = [
-            name_patterns.strip_marks(found[2]) for found in self._found[place + 1 : place + 3] if len(found[2]) < 20
+            name_patterns.strip_marks(found[2]) for found in self._pieces[place + 1 : place + 3] if len(found[2]) < 20
         ]
         cores = [*(core for _, core, _ in following), "", ""]
         self._flush()
@@ -270,19 +270,19 @@ class _Line:
             used, before, number = 2, None, int(cores[0].rstrip("sthndr"))
         else:
             return False
-        known = name_patterns.date_entity(int(cores[used - 1]), month, number)
-        if known is None:
+        entity = name_patterns.date_entity(int(cores[used - 1]), month, number)
+        if entity is None:
             return False
         if before:
             self._items.pop()
-        self._put([Name(known[1], known[0])])
+        self._put([Name(entity[1], entity[0])])
         self._skipped_to = place + 1 + used
         if following[used - 1][2]:
-            self._after(cores[used - 1], following[used - 1][2])
+            self._read_punctuation(cores[used - 1], following[used - 1][2])
         return True
 
-    def _capital(self, core: str, low: str, after: str, *, possessive: bool) -> bool:
-        """Take a word for a part of a name by its capital letter; False where that is no sign of one."""
+    def _read_capitalised(self, core: str, low: str, after: str, *, possessive: bool) -> bool:
+        """Add a capitalised word to the current name. Return False if the capital does not indicate a name."""
         if not core[0].isupper() or not _CAPITAL.fullmatch(core):
             return False
         if len(core) == 1 and not (after.startswith(".") or self._run):
@@ -304,39 +304,39 @@ class _Line:
             self._flush(possessive=True)
         return True
 
-    def _plain(self, word: str) -> None:
+    def _read_plain_word(self, word: str) -> None:
         if self._run and word in word_lists.NAME_LINKS:
             self._links.append(word)
             return
         self._put([word])
 
-    def _code(self, code: str) -> None:
+    def _read_code(self, code: str) -> None:
         content = code.strip()
         core = (name_patterns.strip_marks(content)[1] or content) if content else ""
-        known = name_patterns.classify(core, code=True) if core and not any(map(str.isspace, core)) else None
-        if known is not None:
-            self._put([Name(known[1], known[0])])
+        entity = name_patterns.classify(core, code=True) if core and not any(map(str.isspace, core)) else None
+        if entity is not None:
+            self._put([Name(entity[1], entity[0])])
         else:
-            self._put([*_of_code(content), OPAQUE])
+            self._put([*_parse_code_line(content), OPAQUE])
 
-    def _foreign(self, unspaced: str) -> None:
+    def _read_unspaced(self, unspaced: str) -> None:
         self._put([OPAQUE])
         if _UNSPACED_END.search(unspaced):
-            self._end()
+            self._end_sentence()
 
-    def _after(self, core: str, after: str) -> None:
-        """The marks after a word: they end a sentence, part of one, or an abbreviation."""
+    def _read_punctuation(self, core: str, after: str) -> None:
+        """Handle the punctuation after a word, which ends a sentence, a clause or an abbreviation."""
         initial = len(core) == 1 and core.isupper()
         if after == "." and (initial or core.lower() in word_lists.ABBREVIATIONS):
             return
         self._flush()
         if not _ENDS.isdisjoint(after):
             self.sentences[-1].question = "?" in after
-            self._end()
+            self._end_sentence()
         elif not _BREAKS.isdisjoint(after):
             self._items.append(BREAK)
 
-    def _end(self) -> None:
+    def _end_sentence(self) -> None:
         self.sentences.append(Sentence(titled=self._heading))
         self._at_start = True
 
@@ -347,12 +347,12 @@ class _Line:
     def _put(self, items: Row) -> None:
         self._flush()
         self._items.extend(items)
-        # A bullet is not yet the beginning.
+        # The word after a bullet still starts the sentence.
         if items and not (isinstance(items[0], str) and not items[0][0].isalnum()):
             self._at_start = False
 
     def _flush(self, *, possessive: bool = False) -> None:
-        """The run of capitalised words that ends here, as a name."""
+        """Add the pending run of capitalised words as a name."""
         if not self._run:
             return
         words, links = self._run, self._links

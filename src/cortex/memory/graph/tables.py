@@ -1,8 +1,7 @@
-"""The tables of the graph: filled from revisions that are believed, and cleared of those that no longer are.
+"""Upkeep of the graph tables, which cover the current revisions.
 
-`derive` for some revisions, in any order and any number of times, with `remove` for those that retire or go, leaves
-what `rebuild` would make of the same facts. The weights of links are kept beside the mentions that they count, so that
-what is read later is not counted again.
+Calling `derive` in any order and any number of times, with `remove` for retired or deleted revisions, gives the same
+tables as `rebuild`. Link weights are stored along with the mentions, so that reads do not have to count them.
 """
 
 from collections import Counter
@@ -20,9 +19,9 @@ if TYPE_CHECKING:
 
 _CHUNK = 200
 _TABLES = ("mention", "relation", "link", "entity_form", "entity")
-# Raise it when `extract` finds other entities in the same text. Graphs made by earlier rules are then made again.
+# Increase this when `extract` gives different results for the same text. Older graphs are then rebuilt.
 _RULES_VERSION = 2
-# The version is kept with the progress of links, the one table of named values for derived data.
+# The version is stored in `link_progress`, the only table of named values for derived data.
 _VERSION_NAME = "entity_rules"
 _decode_tags = msgspec.json.Decoder(list[str]).decode
 _encode = msgspec.json.Encoder().encode
@@ -38,7 +37,7 @@ class _Mention(NamedTuple):
 
 
 class RevisionEntities(NamedTuple):
-    """What was found in a revision; `rev` is its name, since the numbers of rows that went are given again."""
+    """The entities extracted from a revision. `rev` identifies the revision, because SQLite reuses deleted row ids."""
 
     revision_id: int
     rev: str
@@ -46,16 +45,16 @@ class RevisionEntities(NamedTuple):
 
 
 def derive(tx: Tx, revision_ids: Sequence[int]) -> None:
-    """Put the entities of these revisions into the tables; those that are there, gone or not believed are left out."""
+    """Extract and store the entities of these revisions, skipping those already stored, deleted or retired."""
     store(tx, find_entities(tx, revision_ids))
 
 
 def find_entities(tx: Tx, revision_ids: Sequence[int]) -> list[RevisionEntities]:
-    """What these revisions speak of. The slow part, which needs no more than a snapshot."""
+    """Extract the entities of these revisions. This is the slow part, and needs only a read snapshot."""
     from cortex.memory.graph import extract  # slow to load, and most commands only read the tables
 
     rows: list[Any] = tx.execute(
-        f"SELECT r.id, r.rev, r.content, r.tags, r.meta {_MISSING}", (_json(revision_ids),)
+        f"SELECT r.id, r.rev, r.content, r.tags, r.meta {_MISSING}", (_encode_ids(revision_ids),)
     ).fetchall()
     return [
         RevisionEntities(row_id, rev, extract.extract(content, _decode_tags(tags), meta))
@@ -63,14 +62,16 @@ def find_entities(tx: Tx, revision_ids: Sequence[int]) -> list[RevisionEntities]
     ]
 
 
-def store(tx: Tx, found: Sequence[RevisionEntities]) -> None:
-    """Put what was found into the tables, but for revisions that went or retired since, or are there already."""
-    rows: Any = tx.execute(f"SELECT r.id, r.rev, r.project_id {_MISSING}", (_json([one.revision_id for one in found]),))
-    # As they are now: their projects may have been joined meanwhile.
+def store(tx: Tx, results: Sequence[RevisionEntities]) -> None:
+    """Store extracted entities, skipping revisions that are already stored or were deleted or retired since."""
+    rows: Any = tx.execute(
+        f"SELECT r.id, r.rev, r.project_id {_MISSING}", (_encode_ids([one.revision_id for one in results]),)
+    )
+    # Read the project ids again, because projects may have been merged since the extraction.
     projects = {(row_id, rev): project_id for row_id, rev, project_id in rows}
     new = [
         (one.revision_id, projects[one.revision_id, one.rev], one.extracted)
-        for one in found
+        for one in results
         if (one.revision_id, one.rev) in projects
     ]
     if any(extracted.mentions for _, _, extracted in new):
@@ -84,13 +85,12 @@ def _is_empty(tx: Tx) -> bool:
 
 
 def is_outdated(tx: Tx) -> bool:
-    """Whether the tables were filled by earlier rules."""
+    """Check whether the tables were filled by older extraction rules."""
     is_current = value(tx, "SELECT value >= ? FROM link_progress WHERE name = ?", (_RULES_VERSION, _VERSION_NAME))
     return not (is_current or _is_empty(tx))
 
 
 def clear(tx: Tx) -> None:
-    """Empty the tables."""
     for table in _TABLES:
         tx.execute(f"DELETE FROM {table}")
 
@@ -102,12 +102,12 @@ _MISSING = (
 )
 
 
-def _json(numbers: Sequence[int]) -> str:
+def _encode_ids(numbers: Sequence[int]) -> str:
     return _encode(list(numbers)).decode()
 
 
 def remove(tx: Tx, revision_id: int) -> None:
-    """Take away what this revision put into the tables, and every entity that nothing else mentions."""
+    """Remove a revision's mentions and relations, and every entity that is no longer mentioned."""
     mentions: list[tuple[int, int, int]] = tx.execute(
         "SELECT entity_id, place, form_id FROM mention WHERE revision_id = ?", (revision_id,)
     ).fetchall()  # type: ignore[assignment]
@@ -118,96 +118,96 @@ def remove(tx: Tx, revision_id: int) -> None:
     ).fetchall()  # type: ignore[assignment]
     tx.execute("DELETE FROM mention WHERE revision_id = ?", (revision_id,))
     tx.execute("DELETE FROM relation WHERE revision_id = ?", (revision_id,))
-    together = Counter(_together([_Mention(entity, place) for entity, place, _ in mentions]))
-    _add_links(tx, together, Counter(map(_ordered, related)), sign=-1)
+    together = Counter(_list_co_mentions([_Mention(entity, place) for entity, place, _ in mentions]))
+    _add_links(tx, together, Counter(map(_sort_pair, related)), sign=-1)
     tx.executemany("UPDATE entity_form SET facts = facts - 1 WHERE id = ?", [(form,) for _, _, form in mentions])
     tx.executemany("DELETE FROM entity_form WHERE id = ? AND facts = 0", [(form,) for _, _, form in mentions])
     entities = [entity for entity, _, _ in mentions]
-    _count(tx, Counter(entities), sign=-1)
+    _update_counts(tx, Counter(entities), sign=-1)
     tx.executemany("DELETE FROM entity WHERE id = ? AND facts = 0", [(entity,) for entity in entities])
-    _show(tx, entities)
+    _update_display_names(tx, entities)
 
 
 def rebuild(tx: Tx) -> None:
-    """Make all of it anew from the revisions that are believed."""
+    """Rebuild the graph from the current revisions."""
     clear(tx)
     last = 0
-    while chunk := _next_ids(tx, last):
+    while chunk := _read_next_ids(tx, last):
         derive(tx, chunk)
         last = chunk[-1]
 
 
-def _next_ids(tx: Tx, last: int) -> list[int]:
+def _read_next_ids(tx: Tx, last: int) -> list[int]:
     rows = tx.execute("SELECT id FROM revision WHERE id > ? AND retired_at IS NULL ORDER BY id LIMIT ?", (last, _CHUNK))
     return [row[0] for row in rows]
 
 
-def _insert(tx: Tx, found: "list[tuple[int, int, Extracted]]") -> None:
+def _insert(tx: Tx, results: "list[tuple[int, int, Extracted]]") -> None:
     from cortex.memory.graph import name_patterns  # slow to load, and most commands only read the tables
 
     wanted: dict[_Key, Mentioned] = {}
-    for _, project_id, extracted in found:
+    for _, project_id, extracted in results:
         for mention in extracted.mentions:
             wanted.setdefault((project_id, name_patterns.comparison_key(mention.name)), mention)
-    numbers, fresh = _entities(tx, wanted)
+    numbers, fresh = _upsert_entities(tx, wanted)
     entities = [
         [numbers[project_id, name_patterns.comparison_key(mention.name)] for mention in extracted.mentions]
-        for _, project_id, extracted in found
+        for _, project_id, extracted in results
     ]
     forms = Counter(
-        (entity, *_written(mention))
-        for own, (_, _, extracted) in zip(entities, found, strict=True)
-        for entity, mention in zip(own, extracted.mentions, strict=True)
+        (entity, *_get_form(mention))
+        for entity_ids, (_, _, extracted) in zip(entities, results, strict=True)
+        for entity, mention in zip(entity_ids, extracted.mentions, strict=True)
     )
-    _count(tx, Counter(entity for own in entities for entity in own), sign=1)
-    _join(tx, found, entities, _forms(tx, forms))
-    # The only form of a new entity is shown already.
+    _update_counts(tx, Counter(entity for entity_ids in entities for entity in entity_ids), sign=1)
+    _insert_edges(tx, results, entities, _upsert_forms(tx, forms))
+    # A new entity with a single spelling already has the right display name.
     forms_of = Counter(form[0] for form in forms)
-    _show(tx, [entity for entity in forms_of if entity not in fresh or forms_of[entity] > 1])
+    _update_display_names(tx, [entity for entity in forms_of if entity not in fresh or forms_of[entity] > 1])
 
 
-def _join(
-    tx: Tx, found: "list[tuple[int, int, Extracted]]", entities: list[list[int]], forms: dict[_Form, int]
+def _insert_edges(
+    tx: Tx, results: "list[tuple[int, int, Extracted]]", entities: list[list[int]], forms: dict[_Form, int]
 ) -> None:
-    """Mentions, relations and links; `entities` has the numbers of what each fact mentions."""
+    """Insert mentions, relations and links. `entities` holds the ids of the entities that each fact mentions."""
     mentions, relations = [], []
     together: Counter[_Pair] = Counter()
     related: Counter[_Pair] = Counter()
-    for own, (row_id, _, extracted) in zip(entities, found, strict=True):
-        for place, (entity, mention) in enumerate(zip(own, extracted.mentions, strict=True)):
-            mentions.append((row_id, entity, place, forms[entity, *_written(mention)]))
-        together.update(_together([_Mention(entity, place) for place, entity in enumerate(own)]))
+    for entity_ids, (row_id, _, extracted) in zip(entities, results, strict=True):
+        for place, (entity, mention) in enumerate(zip(entity_ids, extracted.mentions, strict=True)):
+            mentions.append((row_id, entity, place, forms[entity, *_get_form(mention)]))
+        together.update(_list_co_mentions([_Mention(entity, place) for place, entity in enumerate(entity_ids)]))
         for subject, predicate, object_ in extracted.relations:
-            relations.append((row_id, own[subject], predicate, own[object_]))
-            related[_ordered((own[subject], own[object_]))] += 1
+            relations.append((row_id, entity_ids[subject], predicate, entity_ids[object_]))
+            related[_sort_pair((entity_ids[subject], entity_ids[object_]))] += 1
     tx.executemany("INSERT INTO mention VALUES (?, ?, ?, ?)", mentions)
     tx.executemany("INSERT INTO relation VALUES (?, ?, ?, ?)", relations)
     _add_links(tx, together, related, sign=1)
 
 
-def _written(mention: "Mentioned") -> tuple[str, str, int]:
+def _get_form(mention: "Mentioned") -> tuple[str, str, int]:
     return mention.name, mention.kind, int(mention.stated)
 
 
-def _entities(tx: Tx, wanted: "dict[_Key, Mentioned]") -> tuple[dict[_Key, int], set[int]]:
-    """The numbers of entities by project and key, and which of them are new."""
+def _upsert_entities(tx: Tx, wanted: "dict[_Key, Mentioned]") -> tuple[dict[_Key, int], set[int]]:
+    """Find or create the entities. Return their ids by project and key, and the set of ids that are new."""
     numbers: dict[_Key, int] = {}
     fresh: set[int] = set()
-    for known, mention in wanted.items():
-        row = tx.execute("SELECT id FROM entity WHERE project_id = ? AND key = ?", known).fetchone()
+    for entity_key, mention in wanted.items():
+        row = tx.execute("SELECT id FROM entity WHERE project_id = ? AND key = ?", entity_key).fetchone()
         if row is None:
             tx.execute(
                 "INSERT INTO entity (project_id, key, name, kind, facts) VALUES (?, ?, ?, ?, 0)",
-                (*known, mention.name, mention.kind),
+                (*entity_key, mention.name, mention.kind),
             )
-            numbers[known] = tx.last_insert_rowid()
-            fresh.add(numbers[known])
+            numbers[entity_key] = tx.last_insert_rowid()
+            fresh.add(numbers[entity_key])
         else:
-            numbers[known] = row[0]
+            numbers[entity_key] = row[0]
     return numbers, fresh
 
 
-def _forms(tx: Tx, forms: Counter[_Form]) -> dict[_Form, int]:
+def _upsert_forms(tx: Tx, forms: Counter[_Form]) -> dict[_Form, int]:
     numbers: dict[_Form, int] = {}
     for form, count in forms.items():
         row = tx.execute(
@@ -220,30 +220,30 @@ def _forms(tx: Tx, forms: Counter[_Form]) -> dict[_Form, int]:
     return numbers
 
 
-def _count(tx: Tx, counts: Counter[int], *, sign: int) -> None:
+def _update_counts(tx: Tx, counts: Counter[int], *, sign: int) -> None:
     tx.executemany(
         "UPDATE entity SET facts = facts + ? WHERE id = ?", [(sign * count, entity) for entity, count in counts.items()]
     )
 
 
-def _together(mentions: Iterable[_Mention]) -> list[_Pair]:
-    """The pairs of entities that one fact mentions within LINK_PLACES of each other."""
-    found = sorted(mentions, key=lambda mention: mention.place)
+def _list_co_mentions(mentions: Iterable[_Mention]) -> list[_Pair]:
+    """Return the pairs of entities that one fact mentions within LINK_PLACES of each other."""
+    ordered = sorted(mentions, key=lambda mention: mention.place)
     return [
-        _ordered((one.entity, other.entity))
-        for number, one in enumerate(found)
-        for other in found[number + 1 : number + 1 + limits.LINK_PLACES]
+        _sort_pair((one.entity, other.entity))
+        for number, one in enumerate(ordered)
+        for other in ordered[number + 1 : number + 1 + limits.LINK_PLACES]
         if other.place - one.place <= limits.LINK_PLACES
     ]
 
 
-def _ordered(pair: _Pair) -> _Pair:
+def _sort_pair(pair: _Pair) -> _Pair:
     return pair if pair[0] < pair[1] else (pair[1], pair[0])
 
 
 def _add_links(tx: Tx, together: Counter[_Pair], related: Counter[_Pair], *, sign: int) -> None:
     rows = [(*pair, sign * together[pair], sign * related[pair]) for pair in together.keys() | related.keys()]
-    # In the order of the table, each page is written once.
+    # Sort in table order, so that each page is written once.
     both = sorted([*rows, *((two, one, *counts) for one, two, *counts in rows)])
     if sign > 0:
         tx.executemany(
@@ -261,20 +261,20 @@ def _add_links(tx: Tx, together: Counter[_Pair], related: Counter[_Pair], *, sig
     )
 
 
-def _show(tx: Tx, entities: Iterable[int]) -> None:
-    """Settle how each entity is shown: written as most facts do, of the most telling kind."""
+def _update_display_names(tx: Tx, entities: Iterable[int]) -> None:
+    """Set each entity's display name and kind from the forms in which facts mention it."""
     changed = []
     for entity in dict.fromkeys(entities):
         forms: list[tuple[str, str, int, int]] = tx.execute(
             "SELECT name, kind, stated, facts FROM entity_form WHERE entity_id = ?", (entity,)
         ).fetchall()  # type: ignore[assignment]
         if forms:
-            changed.append((*_shown(forms), entity))
+            changed.append((*_choose_display(forms), entity))
     tx.executemany("UPDATE entity SET name = ?1, kind = ?2 WHERE id = ?3 AND (name <> ?1 OR kind <> ?2)", changed)
 
 
-def _shown(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
-    """The name that most facts have; the kind that tells most, of several that callers stated the most frequent one."""
+def _choose_display(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
+    """Choose the most frequent name and the most specific kind. Among stated kinds, the most frequent one wins."""
     from cortex.memory.graph import extract  # slow to load, and most commands only read the tables
 
     names: Counter[str] = Counter()
@@ -282,6 +282,8 @@ def _shown(forms: list[tuple[str, str, int, int]]) -> tuple[str, str]:
     for name, kind, stated, facts in forms:
         names[name] += facts
         kinds[extract.kind_rank(kind, stated=bool(stated)), kind] += facts
-    name = min(names, key=lambda given: (-names[given], given))
-    _, kind = min(kinds, key=lambda given: (given[0] if given[0] >= 0 else -1, -kinds[given], given))
+    name = min(names, key=lambda candidate: (-names[candidate], candidate))
+    _, kind = min(
+        kinds, key=lambda candidate: (candidate[0] if candidate[0] >= 0 else -1, -kinds[candidate], candidate)
+    )
     return name, kind

@@ -1,7 +1,7 @@
-"""Reading the graph: entities, what is round one of them, the shortest path between two.
+"""Graph queries: entities, an entity's neighbourhood, and the shortest path between two entities.
 
-The tables hold what is believed now. Whatever is shown has a fact behind it that is visible from the point of view: it
-is looked up for each edge that is shown, since weights count all believed facts, whenever they are true.
+Weights count all current facts, whatever their valid time. Each returned edge is therefore checked for a supporting
+fact that is visible in the caller's time view.
 """
 
 import difflib
@@ -32,7 +32,7 @@ _Pair = tuple[int, int]
 
 
 class EntitySummary(Struct, frozen=True, kw_only=True):
-    """An entity of a project. `facts` counts those that mention it and are believed now, whenever they are true."""
+    """An entity of a project. `facts` counts the current facts that mention it, whatever their valid time."""
 
     name: str
     kind: str
@@ -40,23 +40,23 @@ class EntitySummary(Struct, frozen=True, kw_only=True):
 
 
 class GraphNode(EntitySummary, frozen=True, kw_only=True):
-    """An entity, so many hops from where the reading began."""
+    """An entity, with its distance in hops from the starting entity."""
 
     hops: int
 
 
 class GraphEdge(Struct, frozen=True, kw_only=True):
-    """How two entities are related: stated by a predicate, or only `mentioned_with` each other."""
+    """A relation between two entities: a stated predicate, or `mentioned_with` if they only appear together."""
 
     subject: str
     predicate: str
     object: str
-    weight: Annotated[int, Meta(description="How many facts say so that are believed now, whenever they are true.")]
-    evidence: Annotated[list[str], Meta(description="Ids of the last of those facts that are visible.")]
+    weight: Annotated[int, Meta(description="Number of current facts that support the edge, at any valid time.")]
+    evidence: Annotated[list[str], Meta(description="Ids of the latest supporting facts that are visible.")]
 
 
 class Subgraph(Struct, frozen=True):
-    """Nodes and edges round an entity; `more` says that some were left out."""
+    """The nodes and edges around an entity. `more` is true if some were left out."""
 
     nodes: list[GraphNode]
     edges: list[GraphEdge]
@@ -64,7 +64,7 @@ class Subgraph(Struct, frozen=True):
 
 
 class GraphPath(Struct, frozen=True):
-    """The nodes of a path, empty where there is none; not `complete` where the search was given up."""
+    """A path between two entities, empty if there is none. `complete` is false if the search hit its limit."""
 
     nodes: list[GraphNode]
     edges: list[GraphEdge]
@@ -72,21 +72,21 @@ class GraphPath(Struct, frozen=True):
 
 
 def find_entity(tx: Tx, project_id: int | None, name: str, view: TimeView) -> int | None:
-    """The number of the entity with this name, in any letter case; None where no visible fact mentions it."""
-    for given in dict.fromkeys((name, name.removesuffix("()"), name.removeprefix("./"), f"@{name}")):
-        cleaned = name_patterns.clean_name(given)
-        found = cleaned and value(
+    """Return the id of the entity with this name, ignoring case, or None if no visible fact mentions it."""
+    for spelling in dict.fromkeys((name, name.removesuffix("()"), name.removeprefix("./"), f"@{name}")):
+        cleaned = name_patterns.clean_name(spelling)
+        entity_id = cleaned and value(
             tx,
             "SELECT id FROM entity WHERE project_id = ? AND key = ?",
             (project_id, name_patterns.comparison_key(cleaned)),
         )
-        if isinstance(found, int) and facts_mentioning(tx, found, view, most=1):
-            return found
+        if isinstance(entity_id, int) and facts_mentioning(tx, entity_id, view, most=1):
+            return entity_id
     return None
 
 
 def similar_names(tx: Tx, project_id: int | None, name: str, view: TimeView) -> list[str]:
-    """Names of entities much like this one: what it begins, or nearly spells, among those most mentioned."""
+    """Return the names of often-mentioned entities that start with `name` or are spelled similarly."""
     key = name_patterns.comparison_key(name_patterns.clean_name(name) or "")
     rows: list[Any] = tx.execute(
         "SELECT id, key, name FROM (SELECT * FROM entity WHERE project_id = ?1 AND key >= ?2 AND key < ?3"
@@ -94,17 +94,17 @@ def similar_names(tx: Tx, project_id: int | None, name: str, view: TimeView) -> 
         " (SELECT * FROM entity WHERE project_id = ?1 ORDER BY facts DESC, key LIMIT ?4)",
         (project_id, key, f"{key}\U0010ffff", _NAMES_COMPARED),
     ).fetchall()
-    known = {row[1]: row for row in rows}
-    begun = [found for found in known if key and found.startswith(key)]
-    alike = difflib.get_close_matches(key, known, n=NEAR_NAMES_MAX)
-    names = (known[found] for found in dict.fromkeys([*alike, *begun]))
+    by_key = {row[1]: row for row in rows}
+    prefixed = [candidate for candidate in by_key if key and candidate.startswith(key)]
+    alike = difflib.get_close_matches(key, by_key, n=NEAR_NAMES_MAX)
+    names = (by_key[candidate] for candidate in dict.fromkeys([*alike, *prefixed]))
     shown = [row[2] for row in names if facts_mentioning(tx, row[0], view, most=1)]
     return shown[:NEAR_NAMES_MAX]
 
 
 def facts_mentioning(tx: Tx, entity: int, view: TimeView, *, most: int) -> list[str]:
-    """Ids of the last visible facts that mention an entity."""
-    visible, bindings = _visible(view)
+    """Return the ids of the latest visible facts that mention an entity."""
+    visible, bindings = _build_visible_sql(view)
     rows = tx.execute(
         "SELECT r.fact_id FROM mention AS m CROSS JOIN revision AS r ON r.id = m.revision_id"
         f" WHERE m.entity_id = :entity AND {visible} ORDER BY m.revision_id DESC LIMIT :most",
@@ -116,7 +116,7 @@ def facts_mentioning(tx: Tx, entity: int, view: TimeView, *, most: int) -> list[
 def list_entities(
     tx: Tx, project_id: int | None, view: TimeView, *, kind: str | None, prefix: str | None, limit: int
 ) -> tuple[list[EntitySummary], bool]:
-    """The entities of a project that visible facts mention, the most mentioned first; and whether there are more."""
+    """Return the entities that visible facts mention, most mentioned first, and whether there are more."""
     start = name_patterns.comparison_key(prefix or "")
     rows = tx.execute(
         "SELECT id, name, kind, facts FROM entity WHERE project_id = ?1"
@@ -126,16 +126,16 @@ def list_entities(
         (project_id, start, kind),
     )
     shown: list[EntitySummary] = []
-    for entity, name, own, facts in rows:
+    for entity, name, entity_kind, facts in rows:
         if facts_mentioning(tx, entity, view, most=1):
             if len(shown) == limit:
                 return shown, True
-            shown.append(EntitySummary(name=name, kind=own, facts=facts))
+            shown.append(EntitySummary(name=name, kind=entity_kind, facts=facts))
     return shown, False
 
 
 def find_subgraph(tx: Tx, start: int, view: TimeView, *, depth: int, limit: int) -> Subgraph:
-    """What is up to `depth` hops from an entity: of each node the strongest neighbours, at most `limit` nodes."""
+    """Return up to `limit` nodes within `depth` hops of an entity, following each node's strongest links."""
     evidence = _Evidence(tx, view)
     hops = {start: 0}
     tree: list[_Pair] = []
@@ -147,44 +147,48 @@ def find_subgraph(tx: Tx, start: int, view: TimeView, *, depth: int, limit: int)
         share = max(_BRANCHES_MIN, -(-quota // max(1, len(frontier))))
         reached: list[int] = []
         for node in frontier:
-            most = min(share, quota - len(reached))
-            found, cut = _strongest(tx, node, hops, evidence, most)
+            branch_limit = min(share, quota - len(reached))
+            neighbours, cut = _find_strongest(tx, node, hops, evidence, branch_limit)
             more = more or cut
-            hops |= dict.fromkeys(found, hop)
-            tree += ((node, other) for other in found)
-            reached += found
+            hops |= dict.fromkeys(neighbours, hop)
+            tree += ((node, other) for other in neighbours)
+            reached += neighbours
         frontier = reached
-    nodes = _nodes(tx, hops)
-    return Subgraph(nodes, _edges_among(tx, list(hops), tree, evidence), more)
+    nodes = _read_nodes(tx, hops)
+    return Subgraph(nodes, _read_edges(tx, list(hops), tree, evidence), more)
 
 
 def find_path(tx: Tx, start: int, end: int, view: TimeView, *, hops: int) -> GraphPath:
-    """A shortest path of visible edges: looked up where a path leads over them, at last wherever one is met."""
+    """Find a shortest path of visible edges.
+
+    At first only the edges of each candidate path are checked for visibility. After _TRIES_MAX failures, every edge is
+    checked as it is reached.
+    """
     evidence = _Evidence(tx, view)
-    reading = _Reading(tx)
+    links = _LinkReader(tx)
     refused: set[_Pair] = set()
 
-    def unrefused(node: int) -> Iterator[int]:
-        return (other for other in reading.neighbours(node) if (node, other) not in refused)
+    def iter_untried(node: int) -> Iterator[int]:
+        return (other for other in links.neighbours(node) if (node, other) not in refused)
 
-    def seen(node: int) -> Iterator[int]:
-        return (other for other in reading.neighbours(node) if evidence.between(node, other))
+    def iter_visible(node: int) -> Iterator[int]:
+        return (other for other in links.neighbours(node) if evidence.between(node, other))
 
     for _ in range(_TRIES_MAX):
-        found = _shortest(unrefused, start, end, hops)
-        unseen = [pair for pair in pairwise(found) if not evidence.between(*pair)]
+        path = _find_shortest(iter_untried, start, end, hops)
+        unseen = [pair for pair in pairwise(path) if not evidence.between(*pair)]
         if not unseen:
             break
         refused |= {*unseen, *((two, one) for one, two in unseen)}
     else:
-        found = _shortest(seen, start, end, hops)
-    nodes = _nodes(tx, {node: place for place, node in enumerate(found)})
-    edges = [edge for pair in pairwise(found) for edge in evidence.between(*pair)]
-    return GraphPath(nodes, edges, bool(found) or reading.left > 0)
+        path = _find_shortest(iter_visible, start, end, hops)
+    nodes = _read_nodes(tx, {node: place for place, node in enumerate(path)})
+    edges = [edge for pair in pairwise(path) for edge in evidence.between(*pair)]
+    return GraphPath(nodes, edges, bool(path) or links.left > 0)
 
 
-class _Reading:
-    """Links as they are read for paths, at most PATH_LINKS_MAX of them."""
+class _LinkReader:
+    """A cache of the links read during a path search, limited to PATH_LINKS_MAX."""
 
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
@@ -192,7 +196,7 @@ class _Reading:
         self.left = PATH_LINKS_MAX
 
     def neighbours(self, node: int) -> list[int]:
-        """The neighbours of a node, the strongest first."""
+        """Return the neighbours of a node, strongest first."""
         if node not in self._known:
             rows = self._tx.execute(
                 "SELECT other_id FROM link WHERE entity_id = ? ORDER BY strength DESC, other_id LIMIT ?",
@@ -203,66 +207,68 @@ class _Reading:
         return self._known[node]
 
 
-def _shortest(neighbours: Callable[[int], Iterable[int]], start: int, end: int, hops: int) -> list[int]:
-    """The nodes from `start` to `end`, searched from both ends, level by level; empty where there is no path."""
+def _find_shortest(neighbours: Callable[[int], Iterable[int]], start: int, end: int, hops: int) -> list[int]:
+    """Return the nodes from `start` to `end` by bidirectional breadth-first search, or [] if there is no path."""
     if start == end:
         return [start]
-    came: tuple[dict[int, int], dict[int, int]] = ({start: start}, {end: end})
+    parents: tuple[dict[int, int], dict[int, int]] = ({start: start}, {end: end})
     frontiers = [[start], [end]]
     for _ in range(hops):
         side = 0 if len(frontiers[0]) <= len(frontiers[1]) else 1
         reached: list[int] = []
         for node in frontiers[side]:
             for other in neighbours(node):
-                if other in came[side]:
+                if other in parents[side]:
                     continue
-                came[side][other] = node
-                if other in came[1 - side]:
-                    return [*reversed(_back(came[0], other)), *_back(came[1], other)[1:]]
+                parents[side][other] = node
+                if other in parents[1 - side]:
+                    return [*reversed(_trace_back(parents[0], other)), *_trace_back(parents[1], other)[1:]]
                 reached.append(other)
         frontiers[side] = reached
     return []
 
 
-def _back(came: dict[int, int], node: int) -> list[int]:
-    """The way from `node` back to where the search began."""
-    way = [node]
-    while came[way[-1]] != way[-1]:
-        way.append(came[way[-1]])
-    return way
+def _trace_back(parents: dict[int, int], node: int) -> list[int]:
+    """Return the path from `node` back to the start of the search."""
+    path = [node]
+    while parents[path[-1]] != path[-1]:
+        path.append(parents[path[-1]])
+    return path
 
 
-def _strongest(tx: Tx, node: int, known: dict[int, int], evidence: "_Evidence", most: int) -> tuple[list[int], bool]:
-    """The strongest neighbours that are not `known` yet and visible; and whether any may have been left out."""
+def _find_strongest(
+    tx: Tx, node: int, visited: dict[int, int], evidence: "_Evidence", limit: int
+) -> tuple[list[int], bool]:
+    """Return the strongest visible neighbours that are not `visited`, and whether any may have been left out."""
     rows: Iterator[Any] = tx.execute(
         "SELECT other_id FROM link WHERE entity_id = ? ORDER BY strength DESC, other_id LIMIT ?",
         (node, GRAPH_LINKS_MAX + 1),
     )
-    found: list[int] = []
+    neighbours: list[int] = []
     for number, (other,) in enumerate(rows):
-        if other in known:
+        if other in visited:
             continue
-        if len(found) >= most or number == GRAPH_LINKS_MAX:
-            return found, True
+        if len(neighbours) >= limit or number == GRAPH_LINKS_MAX:
+            return neighbours, True
         if evidence.between(node, other):
-            found.append(other)
-    return found, False
+            neighbours.append(other)
+    return neighbours, False
 
 
-def _nodes(tx: Tx, hops: dict[int, int]) -> list[GraphNode]:
+def _read_nodes(tx: Tx, hops: dict[int, int]) -> list[GraphNode]:
     rows = tx.execute(
         "SELECT e.id, e.name, e.kind, e.facts FROM json_each(?) AS wanted JOIN entity AS e ON e.id = wanted.value",
         (_encode(list(hops)).decode(),),
     )
-    known = {row[0]: row[1:] for row in rows}
+    by_id = {row[0]: row[1:] for row in rows}
     return [
-        GraphNode(name=known[node][0], kind=known[node][1], facts=known[node][2], hops=hop)
+        GraphNode(name=by_id[node][0], kind=by_id[node][1], facts=by_id[node][2], hops=hop)
         for node, hop in hops.items()
     ]
 
 
-def _edges_among(tx: Tx, nodes: list[int], tree: list[_Pair], evidence: "_Evidence") -> list[GraphEdge]:
-    """The edges that led to the nodes, and the strongest of the others between them."""
+def _read_edges(tx: Tx, nodes: list[int], tree: list[_Pair], evidence: "_Evidence") -> list[GraphEdge]:
+    """Return the edges that led to the nodes, and the strongest other edges between them."""
     rows: Iterator[Any] = tx.execute(
         "SELECT entity_id, other_id FROM link WHERE entity_id IN (SELECT value FROM json_each(?1))"
         " AND other_id IN (SELECT value FROM json_each(?1)) AND entity_id < other_id"
@@ -270,33 +276,33 @@ def _edges_among(tx: Tx, nodes: list[int], tree: list[_Pair], evidence: "_Eviden
         (_encode(nodes).decode(), _EDGES_PER_NODE * len(nodes)),
     )
     edges = [edge for pair in tree for edge in evidence.between(*pair)]
-    led = {frozenset(pair) for pair in tree}
+    tree_pairs = {frozenset(pair) for pair in tree}
     for pair in rows:
         if len(edges) >= _EDGES_PER_NODE * len(nodes):
             break
-        if frozenset(pair) not in led:
+        if frozenset(pair) not in tree_pairs:
             edges += evidence.between(*pair)
     return edges
 
 
 class _Evidence:
-    """The visible edges between two entities, each pair looked up once."""
+    """A cache of the visible edges between pairs of entities."""
 
     def __init__(self, tx: Tx, view: TimeView) -> None:
         self._tx = tx
-        visible, self._bindings = _visible(view)
+        visible, self._bindings = _build_visible_sql(view)
         self._sql_saying = _SAYING.format(visible=visible)
         self._sql_together = _TOGETHER.format(visible=visible)
         self._known: dict[_Pair, list[GraphEdge]] = {}
 
     def between(self, one: int, other: int) -> list[GraphEdge]:
-        """What is stated of the two, else that they are mentioned together; empty where no visible fact says so."""
+        """Return the stated relations of two entities, or else their co-mention. Only visible facts count."""
         pair = (one, other) if one < other else (other, one)
         if pair not in self._known:
-            self._known[pair] = self._edges(*pair)
+            self._known[pair] = self._read_edges_of_pair(*pair)
         return self._known[pair]
 
-    def _edges(self, one: int, other: int) -> list[GraphEdge]:
+    def _read_edges_of_pair(self, one: int, other: int) -> list[GraphEdge]:
         row: Any = self._tx.execute(
             "SELECT l.together, l.related, a.name, b.name, a.facts, b.facts FROM link AS l"
             " JOIN entity AS a ON a.id = l.entity_id JOIN entity AS b ON b.id = l.other_id"
@@ -306,11 +312,11 @@ class _Evidence:
         if row is None:
             return []
         together, related, name, other_name, facts, other_facts = row
-        stated = self._stated(one, other, name, other_name) if related else []
+        stated = self._read_stated_edges(one, other, name, other_name) if related else []
         if stated or not together:
             return stated
         ends = (one, other) if facts <= other_facts else (other, one)
-        shown = self._together(*ends, most=min(together, limits.GRAPH_EVIDENCE_MAX))
+        shown = self._list_co_mentioning_facts(*ends, limit=min(together, limits.GRAPH_EVIDENCE_MAX))
         if not shown:
             return []
         return [
@@ -319,8 +325,8 @@ class _Evidence:
             )
         ]
 
-    def _stated(self, one: int, other: int, name: str, other_name: str) -> list[GraphEdge]:
-        """The relations that most facts state of the two, in either direction."""
+    def _read_stated_edges(self, one: int, other: int, name: str, other_name: str) -> list[GraphEdge]:
+        """Return the most frequently stated relations between two entities, in either direction."""
         counts: list[Any] = self._tx.execute(
             "SELECT subject_id = ?1, predicate, count(*) AS facts FROM relation"
             " WHERE (subject_id = ?1 AND object_id = ?2) OR (subject_id = ?2 AND object_id = ?1)"
@@ -331,7 +337,7 @@ class _Evidence:
         for forward, predicate, count in counts:
             ends = (one, other) if forward else (other, one)
             names = (name, other_name) if forward else (other_name, name)
-            if shown := self._saying(ends[0], predicate, ends[1]):
+            if shown := self._list_stating_facts(ends[0], predicate, ends[1]):
                 edges.append(
                     GraphEdge(subject=names[0], predicate=predicate, object=names[1], weight=count, evidence=shown)
                 )
@@ -339,12 +345,12 @@ class _Evidence:
                 break
         return edges
 
-    def _saying(self, subject: int, predicate: str, object_: int) -> list[str]:
+    def _list_stating_facts(self, subject: int, predicate: str, object_: int) -> list[str]:
         wanted = {**self._bindings, "subject": subject, "object": object_, "predicate": predicate}
         return [row[0] for row in self._tx.execute(self._sql_saying, wanted)]
 
-    def _together(self, rarer: int, other: int, *, most: int) -> list[str]:
-        wanted = {**self._bindings, "rarer": rarer, "other": other, "most": most}
+    def _list_co_mentioning_facts(self, rarer: int, other: int, *, limit: int) -> list[str]:
+        wanted = {**self._bindings, "rarer": rarer, "other": other, "most": limit}
         return [row[0] for row in self._tx.execute(self._sql_together, wanted)]
 
 
@@ -353,7 +359,7 @@ _SAYING = (
     " WHERE x.subject_id = :subject AND x.object_id = :object AND x.predicate = :predicate AND {visible}"
     f" ORDER BY x.revision_id DESC LIMIT {limits.GRAPH_EVIDENCE_MAX}"
 )
-# From the rarer of the two, so that an entity that half of all facts mention costs no more than another.
+# Start from the rarer entity, so that an entity mentioned by half of all facts costs no more than any other.
 _TOGETHER = (
     "SELECT r.fact_id FROM mention AS m CROSS JOIN mention AS o ON o.revision_id = m.revision_id"
     f" AND o.entity_id = :other AND o.place BETWEEN m.place - {limits.LINK_PLACES} AND m.place + {limits.LINK_PLACES}"
@@ -362,7 +368,7 @@ _TOGETHER = (
 )
 
 
-def _visible(view: TimeView) -> tuple[str, dict[str, Any]]:
-    """SQL over `r` for what is visible and believed now: nothing else is in the tables."""
+def _build_visible_sql(view: TimeView) -> tuple[str, dict[str, Any]]:
+    """Return an SQL condition on `r` for visible, current revisions. The graph covers no others."""
     visible, bindings = view.condition()
     return f"{visible} AND r.retired_at IS NULL", bindings

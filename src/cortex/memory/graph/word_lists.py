@@ -1,12 +1,12 @@
-"""The words that finding entities in a text goes by: what is no name although capitalised, what ends a file's name."""
+"""Word lists for entity extraction, such as capitalised words that are not names, and file extensions."""
 
 
-def _words(text: str) -> frozenset[str]:
+def _split_words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-# Never part of a name, wherever they stand: function words, calendar words, interjections, emphasis, units.
-PLAIN_WORDS = _words(
+# Words that are never part of a name: function words, calendar words, interjections, emphasis and units.
+PLAIN_WORDS = _split_words(
     """
     a about above across after afterwards again against all almost along already also although always am among an and
     another any anybody anyone anything anyway are aren't around as at away b.c back bc be because been before behind
@@ -38,9 +38,9 @@ PLAIN_WORDS = _words(
     """
 )
 
-# Capitalised at the start of a sentence these are more likely what they say than a name: verbs, adverbs, and nouns that
-# notes use without an article.
-OPENING_WORDS = _words(
+# At the start of a sentence these are more likely ordinary words than names: verbs, adverbs, and nouns that notes use
+# without an article.
+OPENING_WORDS = _split_words(
     """
     accept according actually add added additionally adjust agree agreed aim allow allows alternatively although
     analyze announce answer answers apart apparently apply approve ask asked assign assume attach avoid bad basically
@@ -110,7 +110,7 @@ OPENING_WORDS = _words(
     """
 )
 
-NUMBER_WORDS = _words(
+NUMBER_WORDS = _split_words(
     """
     zero one two three four five six seven eight nine ten eleven twelve thirteen fourteen fifteen sixteen seventeen
     eighteen nineteen twenty thirty forty fifty sixty seventy eighty ninety hundred hundreds thousand thousands million
@@ -118,9 +118,9 @@ NUMBER_WORDS = _words(
     """
 )
 
-# Further words that open an order or a commit subject. Their forms with -s and -ed count too. Verbs that are also
+# More verbs that start an instruction or a commit subject. Their -s and -ed forms count too. Verbs that are also
 # well-known names (Mark, Grant, React, Slack) are left out.
-OPENING_VERBS = _words(
+OPENING_VERBS = _split_words(
     """
     abort absorb acquire activate adapt address adopt advance alert align allocate alter amend analyse annotate append
     archive arrange assert attempt audit augment authenticate authorize automate await backfill backport balance ban
@@ -145,8 +145,8 @@ OPENING_VERBS = _words(
     unblock undo unify uninstall unpack unpin unset unwrap warm widen wire wrap yield
     """
 )
-# Adjectives and adverbs that open a note. Their forms with -er and -ly count too.
-OPENING_ADJECTIVES = _words(
+# Adjectives and adverbs that often start a note. Their -er and -ly forms count too.
+OPENING_ADJECTIVES = _split_words(
     """
     additional automatic basic brief broken clean clear concise conditional consistent correct custom easy empty
     explicit fast final graceful immutable incompatible incorrect initial internal invalid lazy manual misc neat
@@ -154,33 +154,35 @@ OPENING_ADJECTIVES = _words(
     typo unnecessary unused various wide
     """
 )
-# Ordinary verbs that are also the names of tools. At the start of a sentence they need a further sign.
-VERB_NAMES = _words("go make")
-# "Postgres-backed" speaks of Postgres.
-NAME_SUFFIXES = _words(
+# Ordinary verbs that are also tool names. At the start of a sentence they need more evidence to count as a name.
+VERB_NAMES = _split_words("go make")
+# Suffixes that are stripped from a name: "Postgres-backed" mentions Postgres.
+NAME_SUFFIXES = _split_words(
     "backed based compatible driven enabled friendly hosted like managed only powered specific style"
 )
 
-# Verbs before which a capitalised word at the start of a sentence is taken for a name, and for a person's.
-PERSON_VERBS = _words(
+# If one of these verbs follows the first word of a sentence, that word is taken as a person's name.
+PERSON_VERBS = _split_words(
     "prefers likes loves hates dislikes enjoys says said thinks thought asked told joined wrote lives believes hopes"
     " studied married drinks eats speaks"
 )
 NAME_VERBS = PERSON_VERBS | {"owns"}
 
-# Words that German texts have and English ones do not: where several of them stand, every noun is capitalised.
-NOUN_CAPITAL_WORDS = _words(
+# Common German words. If several occur, the text is taken to be German, in which every noun is capitalised.
+NOUN_CAPITAL_WORDS = _split_words(
     "der das und nicht ein eine einen einem wir für mit von auf werden wird sind auch sich dem zum zur bei"
 )
 
-NAME_LINKS = _words("de del della der den di da dos du la le van von zu al bin ibn &")
-# Capitalised within a sentence, these tell a title, in which every word is.
-TITLE_WORDS = _words("the and for with of in to on a an our your how what why from by at or not is are this that my we")
-TITLES = _words("mr mrs ms mx dr prof professor sir madam lady lord")
-PROJECT_WORDS = _words("project projects repo repository codebase")
+NAME_LINKS = _split_words("de del della der den di da dos du la le van von zu al bin ibn &")
+# If one of these is capitalised in mid-sentence, the sentence is in title case.
+TITLE_WORDS = _split_words(
+    "the and for with of in to on a an our your how what why from by at or not is are this that my we"
+)
+TITLES = _split_words("mr mrs ms mx dr prof professor sir madam lady lord")
+PROJECT_WORDS = _split_words("project projects repo repository codebase")
 
-# Known names that are written as symbols of code are.
-BRANDS = _words(
+# Brand names that would otherwise look like code identifiers.
+BRANDS = _split_words(
     """
     github gitlab gitea youtube linkedin facebook whatsapp tiktok javascript typescript coffeescript postgresql mysql
     mariadb mongodb couchdb influxdb dynamodb chromadb lancedb duckdb cockroachdb clickhouse rabbitmq graphql openai
@@ -193,13 +195,13 @@ BRANDS = _words(
     eslint
     """
 )
-# What is written with a dot and is no file.
-DOTTED_NAMES = _words(
+# Names with a dot that are not files.
+DOTTED_NAMES = _split_words(
     "node.js vue.js next.js nuxt.js react.js express.js d3.js three.js ember.js backbone.js angular.js chart.js asp.net"
     " socket.io draw.io"
 )
 
-ABBREVIATIONS = _words(
+ABBREVIATIONS = _split_words(
     "mr mrs ms mx dr prof st jr sr vs e.g i.e eg ie cf approx no nr inc ltd co corp dept fig vol al ca"
 )
 
@@ -216,7 +218,7 @@ MONTHS = {
     for name in names
 }  # fmt: skip
 
-EXTENSIONS = _words(
+EXTENSIONS = _split_words(
     """
     py pyi ipynb js mjs cjs ts tsx jsx vue svelte md mdx rst txt tex json jsonl json5 yaml yml toml ini cfg conf env
     properties sql sh bash zsh fish ps1 bat cmd c h cc cpp cxx hpp hh rs go java kt kts swift m mm rb php cs fs vb
@@ -227,22 +229,22 @@ EXTENSIONS = _words(
     desktop j2 jinja tmpl map wasm po mo ttf woff woff2 eml ics vcf
     """
 )
-FILE_NAMES = _words(
+FILE_NAMES = _split_words(
     "makefile dockerfile containerfile vagrantfile gemfile procfile rakefile jenkinsfile brewfile justfile .env"
     " .gitignore .gitattributes .dockerignore .editorconfig .bashrc .zshrc .profile .bash_profile .npmrc .netrc .vimrc"
     " .prettierrc .eslintrc .babelrc authorized_keys known_hosts"
 )
-ROOTS = _words(
+ROOTS = _split_words(
     "etc usr var home opt tmp dev proc srv mnt root bin lib sys run media users library applications volumes"
 )
-FOLDERS = _words(
+FOLDERS = _split_words(
     "src tests test docs lib app apps bin scripts config configs packages pkg cmd internal include assets public static"
     " migrations templates examples tools build dist vendor node_modules .github .vscode .git components"
 )
-DOMAIN_ENDS = _words("com org net io dev ai app edu gov de uk fr eu ch at nl")
+DOMAIN_ENDS = _split_words("com org net io dev ai app edu gov de uk fr eu ch at nl")
 
-# What follows `install` in prose and is no package.
-NOT_PACKAGES = _words(
+# Words that follow `install` in prose but are not packages.
+NOT_PACKAGES = _split_words(
     "fails failed failing works worked breaks broke takes hangs hung times errors command commands step steps again it"
     " them everything dependencies packages latest globally locally scripts script"
     " restart run start build rebuild deploy"
@@ -258,8 +260,8 @@ INSTALLERS = {
     )
     for installer in installers.split()
 }
-LITERALS = _words("true false null none nil nan undefined yes no on off ok and or not the")
-DECORATORS = _words(
+LITERALS = _split_words("true false null none nil nan undefined yes no on off ok and or not the")
+DECORATORS = _split_words(
     "property dataclass staticmethod classmethod override abstractmethod cached_property media import test param return"
     " returns throws todo deprecated see since everyone here channel all"
 )

@@ -1,1 +1,1 @@
-"""The facts that a newly stored one may repeat or contradict."""
+"""Search for the facts that a newly stored one may repeat or contradict."""

@@ -1,4 +1,4 @@
-"""Tools of which a project usually picks one. "We use MySQL" and "The database is PostgreSQL" share no word."""
+"""Groups of competing tools, which relate facts such as "We use MySQL" and "The database is PostgreSQL"."""
 
 # Spellings of one name are joined by a slash. Names that are everyday words too (Go, Black, Express) are left out.
 _ALTERNATIVES = {
@@ -42,7 +42,7 @@ _ALTERNATIVES = {
     "indentation": "tabs spaces",
 }
 
-# By each spelling in lower case: its subject and its usual name.
+# Maps each lowercase spelling to its subject and canonical name.
 CHOICES = {
     spelling: (subject, name.partition("/")[0])
     for subject, names in _ALTERNATIVES.items()
@@ -52,17 +52,17 @@ CHOICES = {
 
 
 def usual_name(word: str) -> str:
-    """A tool's usual name for any of its spellings; any other word as it is."""
+    """Return a tool's canonical name for any of its spellings. Other words are returned unchanged."""
     return CHOICES[word][1] if word in CHOICES else word
 
 
 def list_alternatives(word: str) -> list[str]:
-    """Every spelling of every choice of a word's subject; the word alone where it has no subject."""
+    """Return all spellings of all tools in the word's group, or just the word if it is in no group."""
     return _ALTERNATIVES[CHOICES[word][0]].replace("/", " ").split() if word in CHOICES else [word]
 
 
 def name_rivals(one: frozenset[str], other: frozenset[str]) -> bool:
-    """Whether the words of two texts name different choices for one subject."""
+    """Check whether two sets of words name different tools of the same group."""
     first, second = ({CHOICES[word] for word in words if word in CHOICES} for words in (one, other))
     shared = {subject for subject, _ in first} & {subject for subject, _ in second}
     return any(subject in shared for subject, _ in first ^ second)

@@ -1,6 +1,6 @@
-"""Facts about the same thing as a text, judged by the words that they share. Needs no model.
+"""Search for facts on the same subject as a text, by shared words and without a model.
 
-The work is bounded whatever the size of the file: each word is looked up in a limited number of the latest facts.
+Each word is looked up in a limited number of recent facts, so the cost does not grow with the database.
 """
 
 import math
@@ -15,17 +15,17 @@ from cortex.memory.nearest import subjects
 from cortex.retrieval.index import full_text, unspaced
 from cortex.retrieval.index.vector_query import VectorFilter
 
-# How much of a text is compared.
+# Only the start of a text is compared.
 COMPARED_CHARS = 600
 
 _WORDS_LOOKED_UP = 16
 _FACTS_PER_WORD = 300
 _CANDIDATES_FILTERED = 150
 _CANDIDATES_COMPARED = 20
-# Set on tests/ops/updated_facts.txt. One shared word counts only where both texts begin with it or have few others.
+# Tuned on tests/ops/updated_facts.txt. A single shared word counts only if both texts start with it or are short.
 _OVERLAP_MIN = 0.35
 _ONE_WORD_OVERLAP_MIN = 0.45
-# As how many shared words two rival tools count.
+# A pair of competing tools counts as this many shared words.
 _RIVALS_WORDS = 2
 
 _FILLERS = frozenset(
@@ -38,22 +38,22 @@ _FILLERS = frozenset(
 
 
 def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) -> dict[int, float]:
-    """The revisions that pass `narrow` and share enough words with the text, each with a score of at most 1.
+    """Return the revisions that pass `narrow` and share enough words with the text, with scores up to 1.
 
-    `lenient` lets a common first word count twice: it finds more of what a model would find, and errs more often.
+    With `lenient`, a shared first word counts twice. This finds more true matches, and more false ones.
     """
-    words = _content_words(text)
+    words = _list_content_words(text)
     tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
     stems = _stem_words(tokenizer, words)
     tools = frozenset(word for word in words if word in subjects.CHOICES)
     scores = {}
     for row_id, content in _read_candidates(tx, words, narrow):
-        other_words = _content_words(content)
+        other_words = _list_content_words(content)
         other_stems = _stem_words(tokenizer, other_words)
         shared = len(set(stems).intersection(other_stems))
         if tools:
             shared += _RIVALS_WORDS * subjects.name_rivals(tools, frozenset(other_words))
-        if lenient and shared == 1 and _open_alike(stems, other_stems):
+        if lenient and shared == 1 and _has_same_opening(stems, other_stems):
             shared += 1
         overlap = shared / math.sqrt(len(stems) * len(other_stems) or 1)
         if overlap >= (_OVERLAP_MIN if shared > 1 else _ONE_WORD_OVERLAP_MIN):
@@ -61,35 +61,35 @@ def find_overlapping(tx: Tx, text: str, narrow: VectorFilter, *, lenient: bool) 
     return scores
 
 
-def _open_alike(one: list[str], other: list[str]) -> bool:
-    """Whether both texts begin with the same word, as a rule their subject: "the standup", "the daily standup"."""
+def _has_same_opening(one: list[str], other: list[str]) -> bool:
+    """Check whether both texts start with the same word, usually their subject: "the standup", "the daily standup"."""
     return one[0] in other[:2] or other[0] in one[:2]
 
 
-def _content_words(text: str) -> list[str]:
-    """The words that a search for the text would look up, without those that say nothing of its subject."""
+def _list_content_words(text: str) -> list[str]:
+    """Return the search terms of a text, without filler words."""
     terms, parts = full_text.list_terms(text[:COMPARED_CHARS])
     spaced = terms if text.isascii() else unspaced.others(terms)
     return [word for word in spaced if len(word) > 1 and word not in _FILLERS] + list(parts)
 
 
 def _stem_words(tokenizer: apsw.FTS5Tokenizer, words: list[str]) -> list[str]:
-    """The stems of words, without numbers: those are what changes between a fact and its correction."""
+    """Return the stems of the words. Numbers are dropped, since they often differ between a fact and its correction."""
     text = " ".join(subjects.usual_name(word) for word in words if not word[0].isdigit()).encode(errors="replace")
     stems: Any = tokenizer(text, apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False)
     return list(dict.fromkeys(stems))
 
 
 def _read_candidates(tx: Tx, words: list[str], narrow: VectorFilter) -> list[tuple[int, str]]:
-    """Rows and texts of the facts that have most of the words for their length; rare words count more."""
+    """Return the ids and texts of the facts with the most matching words for their length. Rare words count more."""
     weights: dict[int, float] = defaultdict(float)
-    # Long words are the rarer ones, as a rule.
+    # Long words are usually rarer.
     for word in sorted(words, key=lambda word: (word not in subjects.CHOICES, -len(word), word))[:_WORDS_LOOKED_UP]:
         query = full_text.match_word(" ".join(subjects.list_alternatives(word)), narrow.projects)
         if query is None:
             continue
-        found: Any = tx.execute(_LATEST_WITH_WORD, (query,)).fetchone()
-        rows = msgspec.json.decode(found[0])
+        row: Any = tx.execute(_LATEST_WITH_WORD, (query,)).fetchone()
+        rows = msgspec.json.decode(row[0])
         weight = math.log(1 + _FACTS_PER_WORD / (len(rows) or 1))
         for row_id in rows:
             weights[row_id] += weight

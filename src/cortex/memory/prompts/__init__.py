@@ -1,1 +1,1 @@
-"""Which facts are relevant enough to a prompt to be added to it unasked."""
+"""Selection of the facts that are relevant enough to add to a prompt automatically."""

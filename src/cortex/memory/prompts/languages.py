@@ -1,4 +1,4 @@
-"""Words that say little about a prompt's subject. A small memory has too few facts to show that by counting."""
+"""Words that say little about a prompt's subject. A small database has too few facts to infer them from counts."""
 
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.languages import DUTCH, FRENCH, GERMAN, ITALIAN, PORTUGUESE, RUSSIAN, SPANISH
@@ -8,7 +8,7 @@ def _split(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-# Grammar and small talk: never matched.
+# Function words and small talk, which are never matched.
 ENGLISH_GRAMMAR = full_text.STOP_WORDS | _split("""
     after again ahead all already also always am another any anything aren because before being between both cannot
     continue couldn didn doesn doing don done down each either else even ever every everything fine go goes going good
@@ -28,7 +28,7 @@ OTHER_GRAMMAR = _split("""
     еще каждую каждый пожалуйста после привет продолжай сделай спасибо там только тут ты хорошо эту
 """).union(*(language.stop_words for language in _LANGUAGES))
 
-# What any request to a coding agent may contain: these support a match and never make one.
+# Words that any request to a coding agent may contain. They strengthen a match but never make one alone.
 EVERYDAY = _split("""
     add answer ask back bad better big break bug call case change check class clean code come comment create current
     data day delete different directory edit end error example explain fail far fast few file find finish first fix

@@ -1,8 +1,8 @@
-"""Facts that are much nearer to a prompt in meaning than they are to any prompt.
+"""Semantic matching of facts that are much closer to this prompt than to a typical prompt.
 
-Embedders differ in the cosine of unrelated texts, from 0 to 0.8, and in a large memory something is always near. So the
-score is the part of the way from a baseline to 1. The baseline is the fact's cosine with a prompt that has no subject,
-or that of the last of NEIGHBOURS, whichever is higher.
+The cosine of unrelated texts varies from 0 to 0.8 between embedders, and in a large database something is always close.
+The score is therefore the fraction of the way from a baseline to 1. The baseline is the higher of the fact's cosine
+with a neutral prompt and the cosine of the last of NEIGHBOURS results.
 """
 
 from cortex.db.connect import Tx
@@ -19,14 +19,14 @@ NEUTRAL_PROMPT = "Please look at the code and change it"
 NEIGHBOURS = 20
 # Tuned on half of tests/memory/labelled_prompts.json.
 ENGLISH_SCORE_MIN = 0.33
-# Of the multilingual model, and for embedders that were not measured.
+# For the multilingual model, and for embedders that were not measured.
 SCORE_MIN = 0.45
 
 
 def match_meaning(
     tx: Tx, near_prompt: VectorSearch, near_neutral: VectorSearch, filters: Filters, view: TimeView, score_min: float
 ) -> list[PromptMatch]:
-    """The facts that reach the threshold, the nearest first."""
+    """Return the facts that reach the threshold, nearest first."""
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     narrow = vector_filter(filters, view, numbers)
     nearest = near_prompt(tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []

@@ -1,4 +1,4 @@
-"""The turns of an episode, which a prompt is matched against, and the part of a turn that is shown."""
+"""Splitting of episodes into turns for matching against a prompt, and the choice of the part to show."""
 
 from typing import NamedTuple
 
@@ -7,7 +7,7 @@ from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
 from cortex.memory.prompts.terms import TermReader
 
-# Two of these fit beside a prompt.
+# Two passages of this length fit in the budget of a prompt hook.
 OUTCOME_PASSAGE_CHARS = 340
 
 _DIGEST = compile_lazily(r"(?:^|, )[0-9a-f]{7,40} ")
@@ -15,7 +15,7 @@ _SENTENCE_END = compile_lazily(r"(?<=[.!?。])\s+")
 
 
 class OutcomeTurn(NamedTuple):
-    """The prose of one turn, and its topic. The user's prompt is matched, but never shown."""
+    """One turn of an episode. `asked` is the user's prompt, which is matched but never shown."""
 
     prose: str
     commits: str
@@ -23,7 +23,7 @@ class OutcomeTurn(NamedTuple):
 
 
 def split_turns(fact: Fact) -> list[OutcomeTurn]:
-    """The turns of an episode. One that no hook wrote is one turn."""
+    """Split an episode into turns. An episode that was not written by a hook is a single turn."""
     if not fact.content.startswith("Session in "):
         return [OutcomeTurn(fact.content, "", "")]
     commits: list[str] = []
@@ -40,7 +40,7 @@ def split_turns(fact: Fact) -> list[OutcomeTurn]:
 
 
 def format_turn(turn: OutcomeTurn, reader: TermReader, wanted: set[str]) -> str:
-    """A turn with its commits. Of a long one, the sentences that have most of the `wanted` terms."""
+    """Format a turn with its commits. A long turn is reduced to the sentences with the most `wanted` terms."""
     sentences = _SENTENCE_END().split(turn.prose)
     runs = []
     for start in range(len(sentences)):
@@ -55,21 +55,21 @@ def format_turn(turn: OutcomeTurn, reader: TermReader, wanted: set[str]) -> str:
 
 
 def choose_later_passage(reader: TermReader, fact: Fact, prompt: str, earlier: str) -> str:
-    """The part of a later episode that shares most terms with the prompt and with the text that it follows."""
-    asked, known = read_keys(reader, prompt), read_keys(reader, earlier)
+    """Return the part of a later episode that shares the most terms with the prompt and the earlier text."""
+    prompt_keys, earlier_keys = read_keys(reader, prompt), read_keys(reader, earlier)
 
     def count_shared(turn: OutcomeTurn) -> int:
         keys = read_keys(reader, " ".join(turn))
-        return 2 * len(keys & asked) + len(keys & known)
+        return 2 * len(keys & prompt_keys) + len(keys & earlier_keys)
 
-    return format_turn(max(split_turns(fact), key=count_shared), reader, asked | known)
+    return format_turn(max(split_turns(fact), key=count_shared), reader, prompt_keys | earlier_keys)
 
 
 def read_keys(reader: TermReader, text: str) -> set[str]:
-    """The terms of a text that say something about its subject."""
+    """Return the keys of a text's terms, except everyday words."""
     return {term.key for term in reader.read_fact(text) if not term.everyday}
 
 
 def _assign(texts: list[str], turns: int) -> list[str]:
-    """A text for each turn if there are as many; otherwise all of them for each."""
+    """Assign one text to each turn if the counts match. Otherwise give every turn all the texts."""
     return texts if len(texts) == turns else [", ".join(texts)] * turns

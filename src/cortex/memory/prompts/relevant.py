@@ -1,4 +1,4 @@
-"""Ranks the facts and outcomes that are relevant to a prompt."""
+"""Ranking of the facts and session outcomes that are relevant to a prompt."""
 
 import re
 from collections.abc import Sequence
@@ -22,10 +22,10 @@ _LOOKS_BACK = r"\b(?:ago|last|past|since|yesterday|did|was|were|had|happened)\b"
 def find_relevant(
     tx: Tx, filters: Filters, now: str, prompt: str, by_meaning: Sequence[PromptMatch], *, loosely: bool
 ) -> tuple[list[Fact], dict[str, str]]:
-    """The facts that are relevant by their words or by meaning; first those that are both. Also their passages.
+    """Return the relevant facts and their matching passages. Facts that match both by words and semantically lead.
 
-    With `loosely`, facts that share about one rare word follow them. If no confirmed fact is relevant, the outcome of
-    a session may be. Recent status comes last of all.
+    With `loosely`, facts that share about one rare word follow. If no confirmed fact is relevant, session outcomes are
+    tried. Recent status facts are the last resort.
     """
     view, narrow = TimeView(as_of=now), structs.replace(filters, sessions="with")
     matcher = word_match.WordMatcher(tx, prompt, narrow, view)
@@ -48,7 +48,7 @@ def find_relevant(
 
 
 def _prefer_period(facts: list[Fact], prompt: str, now: str) -> list[Fact]:
-    """First the facts that are dated in the period that a prompt asks about, such as "last week"."""
+    """Move facts to the front if they date from the period that the prompt asks about, such as "last week"."""
     if len(facts) < 2 or not re.search(_LOOKS_BACK, prompt[: terms.PROMPT_END_CHARS].lower()):
         return facts
     from cortex.memory.search.time_phrases import find_time_phrase  # few prompts need it

@@ -1,4 +1,4 @@
-"""The facts that a hook may tell, chosen the same way by a hook that reads the file and by a node."""
+"""Selection of the facts that a hook may show. Local hooks and servers share this code."""
 
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
@@ -20,16 +20,16 @@ if TYPE_CHECKING:
 
 PROMPT_CANDIDATES_MAX = 10
 
-# A hook reads them after every edit, and has little time.
+# A hook reads these facts after every edit, so it must be fast.
 ANCHORED_FACTS_MAX = 5_000
 
 
 class HookFacts(Arrangement, frozen=True, kw_only=True):
-    """Facts in the order in which to show them. The hook leaves out what its session knows, and fills its budget.
+    """Facts in display order. The hook skips those that its session has seen, and fills its token budget.
 
-    `later` has, by a fact's id, the ids of later facts on its subject, which precede it. `repeats` counts the other
-    facts that say the same. `passages` has the part of a long fact that fits the prompt. `unvouched` are the ids to set
-    apart. `unread` is the number of further facts that a briefing has no room for.
+    `later` maps a fact's id to the ids of later facts on its subject, which precede it. `repeats` counts the other
+    facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists the ids
+    to set apart. `unread` is the number of further facts that did not fit.
     """
 
     passages: dict[str, str] = {}
@@ -41,28 +41,31 @@ class HookFacts(Arrangement, frozen=True, kw_only=True):
 def select_for_start(
     tx: Tx, filters: Filters, now: str, max_tokens: int, former: Sequence[str], *, links: bool = True
 ) -> HookFacts:
-    """The facts for a briefing of `max_tokens` at the start of a session.
+    """Select the facts for a briefing of `max_tokens` at the start of a session.
 
-    A note names those of the folder's `former` projects that hold facts. Without `links`, the caller calls
+    A note lists the folder's `former` projects that still have facts. If `links` is false, the caller must call
     `add_later` itself.
     """
     assert filters.projects, "a session has a project"
     view = TimeView(as_of=now)
-    found = essentials.select_essentials(tx, filters, view, max_tokens=max_tokens)
+    candidates = essentials.select_essentials(tx, filters, view, max_tokens=max_tokens)
     in_use = projects.keep_with_facts(tx, [name for name in former if filters.reach.includes(name)])
     notice = known_folders.describe_former_names(filters.projects[0], in_use)
     selected = HookFacts(
-        facts=found.facts, unvouched=sorted(found.apart), notes=[notice] if notice else [], unread=found.unread
+        facts=candidates.facts,
+        unvouched=sorted(candidates.apart),
+        notes=[notice] if notice else [],
+        unread=candidates.unread,
     )
     return add_later([Source(tx, filters)], now, selected) if links else selected
 
 
-def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str | None = None) -> HookFacts:
-    """Fold repeats and put later facts first. Done again on the merged facts of both files, it links across them."""
+def add_later(sources: Sequence[Source], now: str, selected: HookFacts, prompt: str | None = None) -> HookFacts:
+    """Fold repeats and put later facts first. On the merged facts of both databases, it also links across them."""
     sources = [Source(tx, filters.without_false()) for tx, filters in sources]
-    arranged = arranging.arrange_facts(sources, TimeView(as_of=now), found.facts, frozenset(found.unvouched))
-    later = {**found.later, **arranged.later}
-    passages = dict(found.passages)
+    arranged = arranging.arrange_facts(sources, TimeView(as_of=now), selected.facts, frozenset(selected.unvouched))
+    later = {**selected.later, **arranged.later}
+    passages = dict(selected.passages)
     if prompt is not None and later:
         from cortex.memory.prompts import outcomes, terms  # the start hook does not need them
 
@@ -75,13 +78,15 @@ def add_later(sources: Sequence[Source], now: str, found: HookFacts, prompt: str
                     passages[fact.id] = outcomes.choose_later_passage(
                         reader, fact, terms.extract_request(prompt), about
                     )
-    repeats = found.repeats | arranged.repeats
-    unread = arranging.count_unread(found.unread, found.facts, arranged)
-    return structs.replace(found, facts=arranged.facts, later=later, repeats=repeats, passages=passages, unread=unread)
+    repeats = selected.repeats | arranged.repeats
+    unread = arranging.count_unread(selected.unread, selected.facts, arranged)
+    return structs.replace(
+        selected, facts=arranged.facts, later=later, repeats=repeats, passages=passages, unread=unread
+    )
 
 
 def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
-    """The lasting facts that cite code, with their records in `meta`: only the hook knows the tree to check them in."""
+    """Select the lasting facts that cite code. Their anchors are unchecked, since only the hook knows the worktree."""
     view, sources = TimeView(as_of=now), [Source(tx, filters.without_false())]
     facts = stored.find_unasked(tx, filters, view, ANCHORED_FACTS_MAX + 1)
     note = f"Hooks show only the newest {ANCHORED_FACTS_MAX:,} facts about code; `cortex code show` has all."
@@ -91,15 +96,15 @@ def select_anchored(tx: Tx, filters: Filters, now: str) -> HookFacts:
     )
 
 
-def link_anchored(sources: Sequence[Source], now: str, found: HookFacts) -> HookFacts:
+def link_anchored(sources: Sequence[Source], now: str, selected: HookFacts) -> HookFacts:
     """Put later facts first. Repeats are not folded, since each may cite other code."""
     sources = [Source(tx, filters.without_false()) for tx, filters in sources]
-    linked = arranging.attach_later(sources, TimeView(as_of=now), found.facts)
-    return structs.replace(found, facts=linked.facts, later=linked.later)
+    linked = arranging.attach_later(sources, TimeView(as_of=now), selected.facts)
+    return structs.replace(selected, facts=linked.facts, later=linked.later)
 
 
 def narrow_for_prompt(filters: Filters) -> Filters:
-    """Nobody asked for these lines: so no kept session, nothing false, and nothing that nobody vouches for."""
+    """Restrict filters for unprompted output: no saved sessions, false facts or unvouched facts."""
     return structs.replace(filters.without_false(), sessions="without", vouched=True)
 
 
@@ -113,10 +118,10 @@ def select_for_prompt(
     loosely: bool = False,
     links: bool = True,
 ) -> HookFacts:
-    """The facts that are relevant to a prompt. Without `links`, the caller calls `add_later` itself."""
+    """Select the facts that are relevant to a prompt. If `links` is false, the caller must call `add_later` itself."""
     from cortex.memory.prompts.relevant import find_relevant  # the start hook does not need it
 
     facts, passages = find_relevant(tx, narrow_for_prompt(filters), now, prompt, by_meaning, loosely=loosely)
     best = facts[:PROMPT_CANDIDATES_MAX]
-    found = HookFacts(facts=best, passages={fact.id: passages[fact.id] for fact in best if fact.id in passages})
-    return add_later([Source(tx, filters)], now, found, prompt) if links and best else found
+    selected = HookFacts(facts=best, passages={fact.id: passages[fact.id] for fact in best if fact.id in passages})
+    return add_later([Source(tx, filters)], now, selected, prompt) if links and best else selected

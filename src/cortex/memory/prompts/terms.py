@@ -1,4 +1,4 @@
-"""The words of a prompt and of facts, reduced to terms that can be compared and looked up in the full-text index."""
+"""Reduction of prompts and facts to terms that can be compared and looked up in the full-text index."""
 
 import re
 import unicodedata
@@ -13,13 +13,13 @@ from cortex.db.connect import Tx
 from cortex.memory.prompts.languages import ENGLISH_GRAMMAR, EVERYDAY, OTHER_GRAMMAR
 from cortex.retrieval.index import languages, unspaced
 
-# Each term costs one query. A request stands before or after what was pasted, so a prompt is read from both ends.
+# Each term costs one query. The request usually comes before or after pasted text, so prompts are read from both ends.
 PROMPT_TERMS_MAX = 32
 PROMPT_SENTENCES_MAX = 10
 PROMPT_END_CHARS = 1_000
 PROMPT_IDENTIFIERS_MAX = 8
 SENTENCE_TERMS_MAX = 24
-# Identifiers are looked for in so much of a prompt; a prompt up to REQUEST_CHARS is embedded whole.
+# Identifiers are searched for in up to PROMPT_CHARS_MAX characters. A prompt up to REQUEST_CHARS is embedded in full.
 PROMPT_CHARS_MAX = 32_000
 REQUEST_CHARS = 400
 
@@ -37,7 +37,10 @@ _IDENTIFIER = re.compile(r"\b(?=\w{6,64}+\b)(?:[^\W_]++_[^\W_]|[A-Z]?[a-z]++[A-Z
 
 
 class MatchTerm(Struct, frozen=True):
-    """`key` is equal for the forms of one word; `phrase` finds them in FTS5. A `pair` is of an unspaced script."""
+    """A search term. `key` is shared by a word's forms, and `phrase` finds them in FTS5.
+
+    A `pair` is two characters of a script that is written without spaces.
+    """
 
     key: str
     phrase: str
@@ -47,26 +50,26 @@ class MatchTerm(Struct, frozen=True):
 
 
 class TermGroup(Struct, frozen=True):
-    """Terms that are compared together. It is one of about `rivals` parts of the prompt that may be the request."""
+    """Terms that are matched together. `rivals` estimates how many parts of the prompt could be the request."""
 
     terms: list[MatchTerm]
     rivals: int
 
 
 class TermReader:
-    """Splits texts into terms, by the rules for the language of one prompt."""
+    """A splitter of texts into terms, using the rules for one prompt's language."""
 
     def __init__(self, tx: Tx, prompt: str) -> None:
         self._tokenizer = tx.fts5_tokenizer("porter", ["unicode61", "remove_diacritics", "2"])
         self._prompt = prompt
-        self._sentences = _outer_sentences(prompt)
+        self._sentences = _list_outer_sentences(prompt)
         self._english = all(map(is_english, self._sentences[:2]))
         self._grammar = ENGLISH_GRAMMAR if self._english else ENGLISH_GRAMMAR | OTHER_GRAMMAR
         self._everyday = {self._cut_stem(stem) for stem in self._stem(_EVERYDAY_TEXT)}
         self._terms: dict[str, list[MatchTerm]] = {}
 
     def read_prompt(self) -> list[TermGroup]:
-        """The terms of each sentence, and each identifier as a sentence of its own."""
+        """Return a group of terms for each sentence, and a separate group for each identifier."""
         sentences = [self._read_words(sentence) for sentence in self._sentences[:PROMPT_SENTENCES_MAX]]
         if sum(map(len, sentences)) <= SENTENCE_TERMS_MAX // 2:
             sentences = [list(chain(*sentences))]
@@ -85,7 +88,7 @@ class TermReader:
         ]
 
     def read_fact(self, text: str) -> list[MatchTerm]:
-        """The terms of a fact's text in their order, then its identifiers."""
+        """Return the terms of a fact's text in order, followed by its identifiers."""
         return [*self._read_words(text), *_read_identifiers(text)]
 
     def _read_words(self, text: str) -> list[MatchTerm]:
@@ -122,36 +125,36 @@ class TermReader:
 
 
 def shorten_prompt(prompt: str, chars: int = PROMPT_CHARS_MAX) -> str:
-    """A prompt of at most `chars` characters: of a longer one, both ends."""
+    """Shorten a prompt to `chars` characters by removing its middle."""
     return prompt if len(prompt) <= chars else f"{prompt[: chars // 2 - 1]}\n{prompt[-(chars // 2) :]}"
 
 
 def extract_request(prompt: str) -> str:
-    """A short prompt whole, of a long one the first and the last sentence; nothing if it names no subject."""
+    """Return a short prompt in full, or the first and last sentence of a long one. Return "" if it has no subject."""
     if len(prompt) > REQUEST_CHARS:
-        return shorten_prompt("\n".join(_outer_sentences(prompt)[:2]), REQUEST_CHARS)
+        return shorten_prompt("\n".join(_list_outer_sentences(prompt)[:2]), REQUEST_CHARS)
     subject = set(_WORD.findall(prompt.lower())) - ENGLISH_GRAMMAR - EVERYDAY
     return prompt if any(len(word) > 1 for word in subject) or _IDENTIFIER.search(prompt) else ""
 
 
 def _read_identifiers(text: str) -> Iterator[MatchTerm]:
-    # The key differs from that of the same letters as a word.
-    names = _from_both_ends(list(dict.fromkeys(_IDENTIFIER.findall(text))))
+    # The backticks keep the key distinct from that of an ordinary word with the same letters.
+    names = _alternate_ends(list(dict.fromkeys(_IDENTIFIER.findall(text))))
     return (MatchTerm(f"`{name}`", f'"{name}"', identifier=True) for name in names)
 
 
-def _outer_sentences(prompt: str) -> list[str]:
+def _list_outer_sentences(prompt: str) -> list[str]:
     prompt = shorten_prompt(prompt, 2 * PROMPT_END_CHARS)
-    return _from_both_ends([text for text in _SENTENCE_END.split(prompt.replace("。", "\n")) if _WORD.search(text)])
+    return _alternate_ends([text for text in _SENTENCE_END.split(prompt.replace("。", "\n")) if _WORD.search(text)])
 
 
-def _from_both_ends(texts: list[str]) -> list[str]:
-    """The first, the last, the second, the last but one, and so on, without repetitions."""
+def _alternate_ends(texts: list[str]) -> list[str]:
+    """Reorder texts as first, last, second, second to last and so on, without duplicates."""
     return list(dict.fromkeys(chain.from_iterable(zip(texts, reversed(texts), strict=True))))
 
 
 def is_english(sentence: str) -> bool:
-    """Whether a text shows no more of another language than of English."""
+    """Check whether a text looks at least as much like English as like another language."""
     words = _WORD.findall(sentence)
     other = sum(not word.isascii() for word in words)
     english = sum(word.lower() in ENGLISH_GRAMMAR for word in words)

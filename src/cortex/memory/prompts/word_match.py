@@ -1,7 +1,7 @@
-"""Facts that share more words with a prompt than chance explains.
+"""Matching of facts that share more words with a prompt than chance explains.
 
-BM25 ranks, but its scores depend on the size of the memory and of the query, so no threshold fits them. The score here
-estimates how many facts would share these words with the prompt by chance, as a negative logarithm: 0 is one fact.
+BM25 scores depend on the size of the database and the query, so no fixed threshold works for them. The score here is
+the negative logarithm of the number of facts expected to share these words by chance. A score of 0 means one fact.
 """
 
 import heapq
@@ -25,8 +25,8 @@ from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 
-# Bounds on the work: rows read for one term and for all, rows checked against the filters, facts and characters
-# compared closely, rows of a project that are counted one by one.
+# Limits on the work: the rows read per term and per prompt, the rows checked against the filters, the facts and
+# characters compared in detail, and the rows of a project that are counted exactly.
 TERM_ROWS_MAX = 1_000
 RARE_TERM_ROWS_MAX = 30
 PROMPT_ROWS_MAX = 4_000
@@ -36,32 +36,32 @@ PASSING_CANDIDATES_MAX = 4
 OUTCOME_CANDIDATES_MAX = 6
 CANDIDATE_CHARS_MAX = 20_000
 COUNTED_ROWS_MAX = 10_000
-# Up to this many revisions, old revisions, repeats and status are left out of the counts, which they would distort.
+# Up to this many revisions, the term counts exclude old revisions, repeats and status facts, which would distort them.
 EXACT_COUNT_ROWS_MAX = 2_000
 PASSAGE_CHARS = 400
 
 # Tuned on half of tests/memory/labelled_prompts.json.
 SCORE_MIN = -0.8
-# About one word that few facts have.
+# This corresponds to about one shared rare word.
 LOOSE_SCORE_MIN = -3.0
-# Tuned on two stories of the month suite. The lower one holds if a memory has more sessions than facts.
+# Tuned on two stories of the month suite. The lower threshold applies if there are more sessions than facts.
 OUTCOME_SCORE_MIN = -1.5
 SOLE_OUTCOME_SCORE_MIN = -3.25
-# For a turn that has the words only in its prose, not in its commit subject or in the prompt that it answered.
+# Applies to a turn that matches only in its prose, and not in its commit subjects or its prompt.
 _OFF_TOPIC_PENALTY = 1.5
-# Added to the size of the memory: a word in one of three facts is not a word of every third fact.
+# Added to the number of facts, because a word in one of three facts does not imply a frequency of one third.
 _PRIOR_FACTS = 300
-# The share of facts that are taken to have an everyday word, and a word with more than TERM_ROWS_MAX rows.
+# The assumed share of facts that contain an everyday word, or a word with more than TERM_ROWS_MAX rows.
 _EVERYDAY_SHARE = 0.3
 _FREQUENT_SHARE = 0.05
-# Words of one subject come together, so each after the rarest counts less; overlapping pairs are mostly one word.
+# Words on one subject occur together, so each after the rarest counts less. Overlapping pairs are usually one word.
 _FURTHER_WORD = 0.7
 _OVERLAPPING_PAIR = 0.2
 _ADJACENT_BONUS = 1.0
 _IDENTIFIER_BONUS = 2.5
 _USUAL_FACT_TERMS = 12
 
-# Of a revision aliased `r`: whether it is an episode, and an id that it shares with its repeats.
+# SQL on a revision aliased `r`: whether it is an episode, and the id that it shares with its repeats.
 _EPISODE = f"(r.type = '{kept_sessions.TYPE}' AND r.thread IS NULL)"
 _STATEMENT = "ifnull((SELECT group_id FROM fact_repeat WHERE fact_id = r.fact_id), r.fact_id)"
 _IS_REPLACED = (
@@ -72,7 +72,7 @@ _NEWEST_ROW = "SELECT id FROM revision WHERE fact_id = ? ORDER BY number DESC LI
 
 
 class PromptMatch(Struct, frozen=True):
-    """A fact, the part of its text that fits the prompt, and how well."""
+    """A fact, the passage of it that matches the prompt, and the score."""
 
     fact: Fact
     passage: str
@@ -80,7 +80,7 @@ class PromptMatch(Struct, frozen=True):
 
 
 class _Candidates(Struct, frozen=True):
-    """Facts to compare closely, the weight of each term, and the number of facts that they were chosen from."""
+    """The facts to compare in detail, the weight of each term, and the number of facts that they were chosen from."""
 
     facts: list[Fact]
     weights: dict[str, float]
@@ -88,7 +88,7 @@ class _Candidates(Struct, frozen=True):
 
 
 class WordMatcher:
-    """Matches one prompt against the facts, and then against the outcomes of sessions, of the named projects."""
+    """A matcher of one prompt against the facts, and then the session outcomes, of the filtered projects."""
 
     def __init__(self, tx: Tx, prompt: str, filters: Filters, view: TimeView) -> None:
         self._tx, self._filters, self._view = tx, filters, view
@@ -102,7 +102,7 @@ class WordMatcher:
         self._fact_count = 0
 
     def match_facts(self, score_min: float) -> list[PromptMatch]:
-        """The facts that reach `score_min`, the best first."""
+        """Return the facts that reach `score_min`, best first."""
         candidates = self._find_candidates(f"NOT {_EPISODE}")
         matches = []
         for fact in candidates.facts:
@@ -115,22 +115,25 @@ class WordMatcher:
             current.setdefault(match.fact.id, match)
         return list(current.values())
 
-    def match_outcomes(self, most: int) -> list[PromptMatch]:
-        """The best episodes that reach the threshold, each with the turn that matches. Call `match_facts` first."""
+    def match_outcomes(self, limit: int) -> list[PromptMatch]:
+        """Return the best episodes above the threshold, each with its matching turn. Call `match_facts` first."""
         candidates = self._find_candidates(_EPISODE, OUTCOME_CANDIDATES_MAX)
-        asked = {term.key for sentence in self._sentences for term in sentence.terms if not term.everyday}
+        prompt_keys = {term.key for sentence in self._sentences for term in sentence.terms if not term.everyday}
 
         def score_turn(turn: OutcomeTurn) -> float:
-            is_on_topic = not asked.isdisjoint(outcomes.read_keys(self._reader, f"{turn.commits} {turn.asked}"))
+            is_on_topic = not prompt_keys.isdisjoint(outcomes.read_keys(self._reader, f"{turn.commits} {turn.asked}"))
             return self._score(" ".join(turn), candidates) - (0 if is_on_topic else _OFF_TOPIC_PENALTY)
 
-        least = SOLE_OUTCOME_SCORE_MIN if candidates.size > self._fact_count else OUTCOME_SCORE_MIN
+        score_min = SOLE_OUTCOME_SCORE_MIN if candidates.size > self._fact_count else OUTCOME_SCORE_MIN
         scored = [(*max((score_turn(turn), turn) for turn in outcomes.split_turns(f)), f) for f in candidates.facts]
-        best = heapq.nlargest(most, (each for each in scored if each[0] >= least), key=lambda each: each[0])
-        return [PromptMatch(fact, outcomes.format_turn(turn, self._reader, asked), score) for score, turn, fact in best]
+        best = heapq.nlargest(limit, (each for each in scored if each[0] >= score_min), key=lambda each: each[0])
+        return [
+            PromptMatch(fact, outcomes.format_turn(turn, self._reader, prompt_keys), score)
+            for score, turn, fact in best
+        ]
 
     def _follow_replacement(self, match: PromptMatch) -> PromptMatch | None:
-        """A replaced fact stands for its successor, which may name the subject in other words or not at all."""
+        """Substitute a replaced fact's successor, which may describe the subject in other words or omit it."""
         if replacements.read_link(match.fact) is None or str(match.fact.valid_until) > str(self._view.as_of):
             return match
         chain = replacements.read_later(self._tx, match.fact, self._filters.reach)
@@ -144,29 +147,29 @@ class WordMatcher:
         chances = math.log(candidates.size + _PRIOR_FACTS)
         return _score_passage(self._sentences, self._reader.read_fact(text), candidates.weights) - chances
 
-    def _find_candidates(self, kind: str, most: int = CANDIDATES_MAX) -> _Candidates:
-        """The facts of a kind that share most terms with the prompt."""
+    def _find_candidates(self, kind: str, limit: int = CANDIDATES_MAX) -> _Candidates:
+        """Return the facts of a kind that share the most terms with the prompt."""
         rows, size = self._rows, self._size
         if not any(rows.values()):
             return _Candidates([], {}, 0)
-        counts = {key: len(found) for key, found in rows.items()}
+        counts = {key: len(term_rows) for key, term_rows in rows.items()}
         if size <= EXACT_COUNT_ROWS_MAX:
             statements = self._read_statements(kind)
-            rows = {key: [row for row in found if row in statements] for key, found in rows.items()}
-            counts = {key: len({statements[row] for row in found} - {None}) for key, found in rows.items()}
+            rows = {key: [row for row in term_rows if row in statements] for key, term_rows in rows.items()}
+            counts = {key: len({statements[row] for row in term_rows} - {None}) for key, term_rows in rows.items()}
             size = len(set(statements.values()) - {None})
         weights = {key: _weigh_term(count, size) for key, count in counts.items()}
         ranked = _rank_rows(self._sentences, rows, weights)
         facts = []
         room = CANDIDATE_CHARS_MAX
-        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._matchable, kind, most)):
+        for fact in read_facts(self._tx, _choose_rows(self._tx, ranked, self._filters, self._matchable, kind, limit)):
             if len(fact.content) <= max(room, PASSAGE_CHARS):
                 facts.append(fact)
                 room -= len(fact.content)
         return _Candidates(facts, weights, size)
 
     def _read_statements(self, kind: str) -> dict[int, str | None]:
-        """The current rows of a kind, each with an id that its repeats share; None for status and boilerplate."""
+        """Map the current rows of a kind to an id shared by repeats, or to None for status and boilerplate."""
         visible, bindings = self._matchable
         within = f"r.project_id IN ({', '.join(map(str, self._numbers or ()))})"
         rows: Any = self._tx.execute(
@@ -178,12 +181,12 @@ class WordMatcher:
 
 
 def match_words(tx: Tx, prompt: str, filters: Filters, view: TimeView) -> list[PromptMatch]:
-    """The facts of the named projects that reach the threshold, the best first."""
+    """Return the facts that reach the default threshold, best first."""
     return WordMatcher(tx, prompt, filters, view).match_facts(SCORE_MIN)
 
 
 def split_passages(text: str, start: int = 0) -> Iterator[str]:
-    """A short text whole; a long one in parts that end with a line or a sentence, with an ellipsis at each cut."""
+    """Split a long text into passages that end at a line or sentence, with an ellipsis at each cut."""
     while len(text) - start > PASSAGE_CHARS:
         ends = (text.rfind(mark, start + PASSAGE_CHARS // 4, start + PASSAGE_CHARS) for mark in ("\n", ". ", "。", " "))
         end = next((place + 1 for place in ends if place >= 0), start + PASSAGE_CHARS)
@@ -193,7 +196,7 @@ def split_passages(text: str, start: int = 0) -> Iterator[str]:
 
 
 def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
-    """How many revisions a project has. The estimate for a large one depends on the row numbers of other projects."""
+    """Count a project's revisions. The estimate for a large project depends on the row ids of other projects."""
     source = f"FROM revision WHERE project_id = {project}"
     reached = None if exactly else value(tx, f"SELECT id {source} ORDER BY id LIMIT 1 OFFSET {COUNTED_ROWS_MAX}")
     if not isinstance(reached, int):
@@ -203,7 +206,7 @@ def _count_rows(tx: Tx, project: int, *, exactly: bool) -> int:
 
 
 def _read_index(tx: Tx, sentences: list[TermGroup], numbers: tuple[int, ...]) -> dict[str, list[int]]:
-    """The rows of the projects that have each term: of all rare terms, and of others until PROMPT_ROWS_MAX are read."""
+    """Return the rows that contain each term. After PROMPT_ROWS_MAX rows, only rare terms are included."""
     within = " OR ".join(f"p{number}" for number in numbers)
     sql = "SELECT rowid AS id FROM revision_fts WHERE revision_fts MATCH ? LIMIT ?"
     rows: dict[str, list[int]] = {}
@@ -211,11 +214,11 @@ def _read_index(tx: Tx, sentences: list[TermGroup], numbers: tuple[int, ...]) ->
     for sentence in sorted(sentences, key=lambda each: each.rivals):
         for term in sorted(sentence.terms, key=lambda term: -len(term.key)):
             if not term.everyday and term.key not in rows:
-                most = TERM_ROWS_MAX if room > 0 else RARE_TERM_ROWS_MAX
-                found = _read_ids(tx, sql, (f"{term.phrase} AND project : ({within})", most))
-                if room > 0 or len(found) < most:
-                    rows[term.key] = found
-                room -= len(found)
+                limit = TERM_ROWS_MAX if room > 0 else RARE_TERM_ROWS_MAX
+                term_rows = _read_ids(tx, sql, (f"{term.phrase} AND project : ({within})", limit))
+                if room > 0 or len(term_rows) < limit:
+                    rows[term.key] = term_rows
+                room -= len(term_rows)
     return rows
 
 
@@ -229,7 +232,7 @@ def _weigh_term(count: int, size: int) -> float:
 
 
 def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: dict[str, float]) -> list[int]:
-    """The rows with most weight in common with one sentence; of equal ones the newest first."""
+    """Rank rows by the weight that they share with one sentence. Ties go to the newest row."""
     best: list[tuple[float, int]] = []
     for sentence in sentences:
         sums: dict[int, float] = {}
@@ -244,44 +247,44 @@ def _rank_rows(sentences: list[TermGroup], rows: dict[str, list[int]], weights: 
 
 
 def _choose_rows(
-    tx: Tx, rows: list[int], filters: Filters, condition: tuple[str, dict[str, Any]], kind: str, most: int
+    tx: Tx, rows: list[int], filters: Filters, condition: tuple[str, dict[str, Any]], kind: str, limit: int
 ) -> list[int]:
-    """The first `most` lasting statements among these rows that pass the filters, and a few other rows."""
-    narrow, given = filters.condition()
+    """Return the first `limit` distinct lasting facts among these rows that pass the filters, and a few others."""
+    narrow, params = filters.condition()
     visible, bindings = condition
-    found: Any = tx.execute(
+    cursor: Any = tx.execute(
         f"SELECT r.id, {_STATEMENT}, {reading.LASTING} OR {pins.IS_PINNED} FROM json_each(:rows) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id"
         f" WHERE {kind} AND {narrow} AND {visible}",
-        {**given, **bindings, "rows": msgspec.json.encode(rows).decode()},
+        {**params, **bindings, "rows": msgspec.json.encode(rows).decode()},
     )
     lasting: dict[str, int] = {}
     passing = []
-    with closing(found):
-        for row, statement, is_lasting in found:
+    with closing(cursor):
+        for row, statement, is_lasting in cursor:
             if not is_lasting:
                 passing.append(row)
-            elif lasting.setdefault(statement, row) and len(lasting) == most:
+            elif lasting.setdefault(statement, row) and len(lasting) == limit:
                 break
     return [*lasting.values(), *heapq.nlargest(PASSING_CANDIDATES_MAX, passing)]
 
 
 def read_facts(tx: Tx, rows: list[int], filters: Filters | None = None, view: TimeView | None = None) -> list[Fact]:
-    """The facts of these rows, long texts cut. With `filters` and `view`, the first CANDIDATES_MAX that pass them."""
+    """Read the facts of these rows, truncated. With `filters` and `view`, read the first CANDIDATES_MAX that match."""
     if filters is not None and view is not None:
         rows = _choose_rows(tx, rows, filters, view.condition(), "1", CANDIDATES_MAX)[:CANDIDATES_MAX]
-    found: Any = tx.execute(
+    cursor: Any = tx.execute(
         f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(?) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id",
         (msgspec.json.encode(rows).decode(),),
     )
-    return [lookup.fact_of_row(row) for row in found]
+    return [lookup.fact_of_row(row) for row in cursor]
 
 
 def _score_passage(sentences: list[TermGroup], passage: list[MatchTerm], weights: dict[str, float]) -> float:
     keys = {term.key for term in passage}
     adjacent = set(pairwise(term.key for term in passage))
-    # A long text has more chances to contain any word.
+    # A long text is more likely to contain any given word.
     length = math.log(max(1, _count_words(set(passage)) / _USUAL_FACT_TERMS))
     return max(
         _score_sentence(each.terms, keys, adjacent, weights, length) - math.log(each.rivals) for each in sentences
@@ -308,7 +311,7 @@ def _score_sentence(
             shared.append(weight)
     if not shared:
         return -math.inf
-    # A long sentence has more ways to share so many words.
+    # A long sentence has more ways to share this many words.
     ways = math.comb(max(len(shared), _count_words(term for term in terms if not term.everyday)), len(shared))
     return max(shared) + _FURTHER_WORD * (sum(shared) - max(shared)) + support - math.log(ways)
 

@@ -1,1 +1,1 @@
-"""Briefings: what matters now, within a token budget, with duplicates folded."""
+"""Briefings: the most relevant facts within a token budget, with duplicates folded."""

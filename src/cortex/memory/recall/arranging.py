@@ -1,4 +1,4 @@
-"""Prepares ranked facts for a briefing: one wording of each statement, and each older fact after its later ones."""
+"""Arrangement of ranked facts for a briefing: one wording per statement, and each older fact after its updates."""
 
 import functools
 from collections.abc import Collection, Mapping, Sequence
@@ -19,10 +19,10 @@ _ROUNDS_MAX = 3
 
 
 class Arrangement(Struct, frozen=True, kw_only=True):
-    """Facts in the order in which to show them.
+    """Facts in display order.
 
-    `later` has, by a fact's id, the ids of later facts on its subject, newest first. They precede it in `facts`.
-    `repeats` has, by a fact's id, the number of other facts that say the same and were left out.
+    `later` maps a fact's id to the ids of later facts on its subject, newest first. They precede it in `facts`.
+    `repeats` maps a fact's id to the number of omitted facts that say the same.
     """
 
     facts: list[Fact]
@@ -34,10 +34,10 @@ def arrange_facts(
     sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], apart: Collection[str] = ()
 ) -> Arrangement:
     """Replace each fact by its latest wording, and put its later facts before it."""
-    wordings = reading.read_wordings([_only_vouched(source) for source in sources], view, facts)
+    wordings = reading.read_wordings([_restrict_to_vouched(source) for source in sources], view, facts)
     distinct: dict[str, Fact] = {}
     repeats: dict[str, tuple[str, int]] = {}
-    # A verified wording stands for its statement, even if another one is later.
+    # A verified wording represents its statement, even if another wording is newer.
     verified = {wordings[fact.id].latest.id: fact for fact in reversed(facts) if fact.verdict == "verified"}
     for fact in facts:
         latest, total = wordings[fact.id]
@@ -54,30 +54,30 @@ def arrange_facts(
 
 
 def put_later_first(facts: Sequence[Fact], links: Arrangement) -> list[Fact]:
-    """The facts in their order, each after its later facts, which are taken from `links` if they are missing."""
+    """Return the facts in order, each preceded by its later facts. Missing later facts are taken from `links`."""
     later = resolve_later([*links.facts, *facts], links.later)
     return list({each.id: each for fact in facts for each in (*later.get(fact.id, ()), fact)}.values())
 
 
 def count_unread(unread: int, before: Sequence[Fact], after: Arrangement) -> int:
     """Subtract from `unread` the later facts that links added to `before`."""
-    brought = {each for ids in after.later.values() for each in ids}.difference(fact.id for fact in before)
-    return max(0, unread - len(brought))
+    added_ids = {each for ids in after.later.values() for each in ids}.difference(fact.id for fact in before)
+    return max(0, unread - len(added_ids))
 
 
 def resolve_later(facts: Sequence[Fact], later: Mapping[str, Sequence[str]]) -> dict[str, list[Fact]]:
-    """The later facts by the id of the older one, as far as they are among `facts`."""
+    """Map each older fact's id to those of its later facts that are in `facts`."""
     by_id = {fact.id: fact for fact in facts}
     return {older: [by_id[each] for each in ids if each in by_id] for older, ids in later.items() if older in by_id}
 
 
 def _must_stay(fact: Fact) -> bool:
-    """Whether another wording would lose something that people or agents attached to this one."""
+    """Check whether a fact has a pin, anchor or vote that would be lost by showing another wording."""
     has_anchors = stored.META_KEY in (fact.meta or ())
     return fact.pinned or bool(fact.anchors) or fact.objection is not None or fact.verdict != "none" or has_anchors
 
 
-def _only_vouched(source: Source) -> Source:
+def _restrict_to_vouched(source: Source) -> Source:
     return Source(source.tx, structs.replace(source.filters, vouched=True))
 
 
@@ -89,10 +89,10 @@ def attach_later(
     direct: dict[str, list[Fact]] = {}
     waiting, cache = facts, reading.LinkCache()
     for _ in range(_ROUNDS_MAX):
-        found = reading.find_later(sources, view, waiting, cache=cache) if waiting else {}
-        brought = list({one.id: one for group in found.values() for one in group}.values())
-        lasting = {one.id: one for one in fading.keep_as_later(sources, view, brought)} if brought else {}
-        direct |= {fact.id: [one for one in found.get(fact.id, ()) if one.id in lasting] for fact in waiting}
+        later_by_id = reading.find_later(sources, view, waiting, cache=cache) if waiting else {}
+        added = list({one.id: one for group in later_by_id.values() for one in group}.values())
+        lasting = {one.id: one for one in fading.keep_as_later(sources, view, added)} if added else {}
+        direct |= {fact.id: [one for one in later_by_id.get(fact.id, ()) if one.id in lasting] for fact in waiting}
         waiting = [one for one in lasting.values() if one.id not in direct]
     collect_later = functools.cache(lambda fact_id: _collect_later(fact_id, direct))
     ordered: dict[str, Fact] = {}
@@ -101,21 +101,21 @@ def attach_later(
         group = [*collect_later(fact.id), fact]
         for place, each in enumerate(group):
             ordered.setdefault(each.id, each)
-            own = {one.id for one in collect_later(each.id)}
-            if ids := [one.id for one in group[:place] if one.id in own]:
+            later_ids = {one.id for one in collect_later(each.id)}
+            if ids := [one.id for one in group[:place] if one.id in later_ids]:
                 later.setdefault(each.id, ids)
     return Arrangement(facts=sorted(ordered.values(), key=lambda fact: fact.id in apart), later=later)
 
 
 def _collect_later(fact_id: str, direct: Mapping[str, list[Fact]]) -> list[Fact]:
-    """The later facts of a fact and theirs, newest first."""
-    found: dict[str, Fact] = {}
+    """Return a fact's later facts, transitively, newest first."""
+    collected: dict[str, Fact] = {}
     waiting = [*direct.get(fact_id, ())]
     while waiting:
-        if (each := waiting.pop()).id not in found:
-            found[each.id] = each
+        if (each := waiting.pop()).id not in collected:
+            collected[each.id] = each
             waiting += direct.get(each.id, ())
-    newest_first = sorted(found.values(), key=reading.date_order, reverse=True)
+    newest_first = sorted(collected.values(), key=reading.date_order, reverse=True)
     if len(newest_first) > LATER_MAX:
         return [each for each in newest_first if not direct.get(each.id)][:LATER_MAX]
     return newest_first

@@ -1,4 +1,4 @@
-"""A briefing within a token budget: what an agent should know before it starts, quoted as data."""
+"""Briefings: the facts that an agent should know before it starts, quoted as data, within a token budget."""
 
 from collections.abc import Callable, Collection, Sequence
 
@@ -19,9 +19,9 @@ from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS
 from cortex.memory.time_view import Period
 from cortex.votes.tally import Verdict
 
-# With a query, preferences take at most this part of the budget: one in so many tokens.
+# With a query, preferences get at most 1/LASTING_PART of the budget.
 LASTING_PART = 4
-# The facts that are not shown are counted exactly up to this number, if the budget has room for the line.
+# Omitted facts are counted exactly up to this number, if the budget has room for the line.
 COUNTED_MAX = 150
 _COUNT_BUDGET_MIN = 150
 _LONGEST_COUNT = 9_999
@@ -29,16 +29,16 @@ _LONGEST_COUNT = 9_999
 # Programs import these from here.
 RANKS, RANK_OTHER = ranks.RANKS, ranks.RANK_OTHER
 
-# The note for a question that no fact fits.
+# The notes for a query that no fact matches.
 NOTHING_CLOSE = "Found nothing close to the question."
 ONLY_NEAREST = "Found nothing close to the question; these are only the nearest facts."
 
 
 class Recalled(Struct, frozen=True, kw_only=True):
-    """One fact of a briefing; `abridged` when only a part of it fitted.
+    """One fact of a briefing. `abridged` is true if only part of it fitted.
 
-    `vouched` is false for one that is set apart, since nobody vouches for its author or for it. `later` has the ids of
-    later facts on the same subject, which precede it. `repeats` is the number of other facts that say the same.
+    `vouched` is false if neither the fact nor its author is vouched for. `later` holds the ids of later facts on the
+    same subject, which precede it. `repeats` counts the other facts that say the same.
     """
 
     id: str
@@ -65,7 +65,7 @@ class Recalled(Struct, frozen=True, kw_only=True):
 
 
 class Briefing(Struct, frozen=True, kw_only=True):
-    """`text` is what to show a model: at most `max_tokens` tokens as `tokens` counts them (see docs/recall.md)."""
+    """A briefing. `text` is for the model, and has at most `max_tokens` tokens (see docs/recall.md)."""
 
     text: str
     facts: list[Recalled]
@@ -78,23 +78,23 @@ class Briefing(Struct, frozen=True, kw_only=True):
 
 
 def capacity(max_tokens: int) -> int:
-    """How many facts a briefing could have, were each of one word."""
+    """Return the number of one-word facts that would fit in a briefing."""
     return min(limits.RECALL_FACTS_MAX, max_tokens // RECALL_LINE_TOKENS)
 
 
 def collect(
-    tx: Tx, filters: Filters, most: int, ask: Callable[[Filters], list[Fact]], *, max_tokens: int
+    tx: Tx, filters: Filters, limit: int, fetch: Callable[[Filters], list[Fact]], *, max_tokens: int
 ) -> tuple[list[Fact], frozenset[str]]:
-    """At most `most` facts for a briefing, and the ids of those that it sets apart, which come after all others.
+    """Return up to `limit` facts for a briefing, and the ids of the unvouched ones, which come last.
 
-    `ask` gives the first `most` that pass the filters.
+    `fetch` returns the first `limit` facts that pass the filters.
     """
-    found = ask(filters)
-    apart = unvouched.unvouched_ids(tx, found)
-    if len(found) == most and most - len(apart) < capacity(max_tokens):
-        # Else whoever writes most would leave no room for others.
-        found = [*ask(structs.replace(filters, vouched=True)), *(fact for fact in found if fact.id in apart)][:most]
-    return sorted(found, key=lambda fact: fact.id in apart), apart
+    facts = fetch(filters)
+    apart = unvouched.unvouched_ids(tx, facts)
+    if len(facts) == limit and limit - len(apart) < capacity(max_tokens):
+        # Otherwise a prolific unvouched agent would crowd out everyone else.
+        facts = [*fetch(structs.replace(filters, vouched=True)), *(fact for fact in facts if fact.id in apart)][:limit]
+    return sorted(facts, key=lambda fact: fact.id in apart), apart
 
 
 def build_briefing(
@@ -108,20 +108,22 @@ def build_briefing(
     links: Arrangement | None = None,
     unread: int | None = None,
 ) -> Briefing:
-    """Fill the budget with `facts` in their order. Repeats are folded, and a fact that does not fit is abridged.
+    """Fill the budget with `facts` in order. Repeats are folded, and a fact that does not fit is abridged.
 
-    A fact that contradicts one before it says so. A text of RECALL_FACT_CHARS is taken for the beginning of a longer
-    one. The facts whose ids are in `apart` must be the last, and appear below a line that says why. `notes` end the
-    text; they are our own sentences, in which the caller has quoted what users chose. `passage` gives the part to show
-    of a fact that does not fit, instead of its beginning. `links` has the later facts, which may be missing in `facts`.
+    A fact that contradicts an earlier one is marked. A text of RECALL_FACT_CHARS is assumed to be truncated. The facts
+    in `apart` must come last, and appear below a line that explains why.
 
-    A briefing without a query passes `unread`, the number of further facts in the memory. Then types and documents
-    have shares, and the last line says how many facts are not shown.
+    `notes` end the text. They are Cortex's own sentences, so the caller must quote any user input in them. `passage`
+    picks the part to show of a fact that does not fit, instead of its start. `links` supplies later facts that are
+    missing from `facts`.
+
+    A briefing without a query passes `unread`, the number of further facts. Each type and document then gets a share of
+    the budget, and the last line says how many facts were omitted.
     """
     links = links or Arrangement(facts=[])
-    kept, later = _fold(facts, arranging.resolve_later([*links.facts, *facts], links.later))
-    folded = len(facts) - len(kept) + sum(links.repeats.get(fact.id, 0) for fact in kept)
-    empty = "No fact fits the token budget." if kept else "No facts recalled."
+    distinct, later = _fold(facts, arranging.resolve_later([*links.facts, *facts], links.later))
+    folded = len(facts) - len(distinct) + sum(links.repeats.get(fact.id, 0) for fact in distinct)
+    empty = "No fact fits the token budget." if distinct else "No facts recalled."
     has_count = unread is not None and max_tokens >= _COUNT_BUDGET_MIN
     writer = LineWriter(times.parse(now), apart, later, passage)
 
@@ -130,13 +132,13 @@ def build_briefing(
             [*notes, *_describe_rest(folded, omitted * has_count)], max_tokens - token_count.count(empty)
         )
         room = max_tokens - token_count.count(ending)
-        return *writer.write(kept, room, shared_budget=None if unread is None else max_tokens), ending
+        return *writer.write(distinct, room, shared_budget=None if unread is None else max_tokens), ending
 
     def count_omitted(lines: list[BriefingLine]) -> int:
-        return (unread or 0) + len({fact.id for fact in kept} - {line.fact.id for line in lines})
+        return (unread or 0) + len({fact.id for fact in distinct} - {line.fact.id for line in lines})
 
-    # Room for the longest count is set aside, unless all facts may fit.
-    may_fit = not unread and sum(len(fact.content) for fact in kept) < CHARS_PER_TOKEN * max_tokens
+    # Reserve room for the longest count, unless all facts may fit.
+    may_fit = not unread and sum(len(fact.content) for fact in distinct) < CHARS_PER_TOKEN * max_tokens
     heading, lines, ending = write(0 if may_fit else _LONGEST_COUNT)
     if has_count and may_fit and count_omitted(lines):
         heading, lines, ending = write(_LONGEST_COUNT)
@@ -159,44 +161,46 @@ def build_briefing(
 
 
 def restore_fact(recalled: Recalled) -> Fact:
-    """A fact of a briefing, to be written into another one. The fields that no line shows are empty."""
+    """Convert a briefing's fact back to a Fact, for use in another briefing. Fields that are never shown are empty."""
     unknown = dict.fromkeys(("meta", "seq", "valid_until", "retired_at"))
     return msgspec.convert({"confidence": "stated", **unknown, **msgspec.to_builtins(recalled)}, Fact)
 
 
 def ages_until(briefing: Briefing, now: str) -> str:
-    """When one of the ages in a briefing of `now` next changes. Facts fade at such times too."""
+    """Return the next time at which an age shown in the briefing changes. Facts also fade only at such times."""
     moment = times.parse(now)
     changes = (fact_lines.age_changes_at(times.parse(fact.valid_from), moment) for fact in briefing.facts)
     return min(changes, default=times.LAST)
 
 
 def _fit_notes(notes: Sequence[str], budget: int) -> str:
-    """The notes on a line each, as far as they fit the budget."""
+    """Format the notes one per line, truncated to the budget."""
     text = "".join(f"\n{flatten(note)}" for note in notes)
     if token_count.count(text) <= budget:
         return text
-    # A note is cut before its first quotation, which would else stay open.
-    whole, _, last = token_count.cut(text, max(0, budget - 2)).rpartition("\n")
+    # Cut the last note before its first quotation, which could otherwise be left open.
+    complete, _, last = token_count.cut(text, max(0, budget - 2)).rpartition("\n")
     last = last.partition('"')[0]
-    return f"{whole}\n{last}…" if last else whole
+    return f"{complete}\n{last}…" if last else complete
 
 
 def _fold(facts: list[Fact], later: dict[str, list[Fact]]) -> tuple[list[Fact], dict[str, list[Fact]]]:
-    """The facts without those that repeat an earlier one. The wording that stays takes over their later facts."""
+    """Drop the facts that repeat an earlier one. The remaining wording inherits their later facts."""
     repeated = folding.find_repeats(facts)
-    # An objection, an anchor or a correction must not vanish behind a copy of its fact.
+    # A repeat is kept if it has an objection or an anchor, or if it updates another fact.
     needed = {fact.id for group in later.values() for fact in group}
-    kept = [fact for fact in facts if fact.id not in repeated or fact.id in needed or fact.objection or fact.anchors]
+    distinct = [
+        fact for fact in facts if fact.id not in repeated or fact.id in needed or fact.objection or fact.anchors
+    ]
     merged = dict(later)
     for copy, first in repeated.items():
         if copy in later and first.id not in merged:
             merged[first.id] = [fact for fact in later[copy] if fact.valid_from > first.valid_from]
-    return kept, merged
+    return distinct, merged
 
 
 def _describe_rest(folded: int, omitted: int) -> list[str]:
-    """The last line of a briefing, if anything was left out."""
+    """Return the last line of a briefing, if anything was left out."""
     parts = [f"Folded: {counted(folded, 'fact')} saying the same."] if folded else []
     if omitted:
         count = f"At least {omitted} more facts" if omitted > COUNTED_MAX else counted(omitted, "more fact")

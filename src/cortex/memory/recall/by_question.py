@@ -1,4 +1,4 @@
-"""The briefing for a query: pinned facts and preferences, which hold for every task, then the facts that match."""
+"""The briefing for a query: pinned facts and preferences, which apply to every task, then the matching facts."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -15,7 +15,7 @@ from cortex.memory.search import search, session_questions
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import Source
 
-# Where nothing is close, the nearest facts are not worth a whole budget.
+# If nothing is close, the nearest facts are not worth the entire budget.
 FAR_FACTS_MAX = 5
 
 
@@ -29,7 +29,7 @@ def brief_on_question(
     notes: Sequence[str],
     anchors: BriefingAnchors,
 ) -> briefings.Briefing:
-    """The briefing within `max_tokens`. Of a fact that is too long it has the passage that fits the question."""
+    """Build the briefing within `max_tokens`. A long fact is reduced to the passage that matches the query."""
     close = False
     sources = [Source(tx, filters)]
 
@@ -40,12 +40,12 @@ def brief_on_question(
         facts = _rank_lasting_first(sources, view, facts, wanted.query)
         return facts if any_close else facts[:FAR_FACTS_MAX]
 
-    found, apart = briefings.collect(
+    matches, apart = briefings.collect(
         tx, session_questions.set_apart(filters), wanted.top_k, find, max_tokens=max_tokens
     )
     lasting = _find_standing(tx, filters, view, max_tokens // briefings.LASTING_PART, wanted.now)
     first = {fact.id for fact in lasting}
-    others = [fact for fact in found if fact.id not in first]
+    others = [fact for fact in matches if fact.id not in first]
     warning = briefings.ONLY_NEAREST if others else briefings.NOTHING_CLOSE
     arranged = arranging.arrange_facts(sources, view, anchors.add_nearby([*lasting, *others], apart), apart)
     return briefings.build_briefing(
@@ -53,14 +53,14 @@ def brief_on_question(
         max_tokens=max_tokens,
         now=wanted.now,
         apart=apart,
-        notes=notes if anchors.nearby or (found and close) else [warning, *notes],
+        notes=notes if anchors.nearby or (matches and close) else [warning, *notes],
         passage=partial(search.find_passage, tx, wanted),
         links=arranged,
     )
 
 
 def _rank_lasting_first(sources: list[Source], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:
-    """Facts, then episodes, unless the query asks what was done. Recent status is shown only if it fits best."""
+    """Order facts before episodes, unless the query asks what was done. Recent status is kept only as the best match."""
     lasting, passing = fading.split_faded(sources, view, facts)
     if not session_questions.asks_for_sessions(query):
         lasting.sort(key=ranks.is_episode)
@@ -69,7 +69,7 @@ def _rank_lasting_first(sources: list[Source], view: TimeView, facts: list[Fact]
 
 
 def _find_standing(tx: Tx, filters: lookup.Filters, view: TimeView, max_tokens: int, now: str) -> list[Fact]:
-    """The pinned facts and preferences that fit. Those that nobody vouches for hold only for a task that they match."""
+    """Return the pinned facts and preferences that fit. Unvouched ones appear only if they match the query."""
     vouched = structs.replace(filters, vouched=True)
     facts = essentials.find_pinned(tx, vouched, view)
     if not filters.types or "preference" in filters.types:

@@ -1,4 +1,4 @@
-"""Selects the facts of a briefing without a query: some of each type, and the last session."""
+"""Selection of the facts for a briefing without a query: some of each type, and the last session."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -21,12 +21,12 @@ from cortex.memory.time_view import TimeView
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 
-# Among how many episodes the last session is looked for.
+# The number of recent episodes that are searched for the last session.
 RECALL_EPISODES_LOOKED = 10
-# More is read than can be shown, because folding and a hook's filters leave some out.
+# Read more than can be shown, because folding and a hook's filters remove some facts.
 _SURPLUS = 1.4
 _DOCUMENTS_MAX = 8
-# Each repetition makes a fact rank as if it were so many days newer.
+# Each repeat makes a fact rank as if it were this many days newer.
 _REPEAT_DAYS = 10
 _REPEATS_COUNTED_MAX = 3
 _REPEATS = (
@@ -40,9 +40,9 @@ _OLDEST_TASK = (
     f"SELECT r.valid_from FROM revision AS r WHERE r.project_id = ? AND r.type = 'task' AND {ranks.IS_SECTION} = 0"
     f" ORDER BY r.valid_from DESC LIMIT 1 OFFSET {_TASKS_LOOKED}"
 )
-# Verified facts are read however old they are, but only so many, so that they leave room for new ones.
+# Verified facts are included regardless of age. The limit leaves room for new facts.
 _VERIFIED_MAX = 12
-# No index finds them, so they are looked for among the tallies of the newest facts.
+# Verified facts have no index, so only the tallies of the newest facts are searched.
 _TALLIES_LOOKED = 10_000
 _VERIFIED_IDS = " UNION ALL ".join(
     f"SELECT fact FROM (SELECT fact, verdict, resolved FROM {table} ORDER BY fact DESC LIMIT {_TALLIES_LOOKED})"
@@ -53,7 +53,7 @@ _HAS_LATER = "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT 
 
 
 class Essentials(Struct, frozen=True):
-    """Facts by rank, the ids of those to set apart, and how many further facts there are."""
+    """Ranked facts, the ids of the unvouched ones, and the number of further facts."""
 
     facts: list[Fact]
     apart: frozenset[str]
@@ -70,30 +70,30 @@ def brief_essentials(
     notes: Sequence[str] = (),
     anchors: BriefingAnchors | None = None,
 ) -> Briefing:
-    """The briefing without a query."""
+    """Build the briefing without a query."""
     filters = filters.without_false(view.known_at)
-    found = select_essentials(tx, filters, view, max_tokens=max_tokens)
-    facts = anchors.add_nearby(found.facts, found.apart) if anchors else found.facts
-    arranged = arranging.arrange_facts([Source(tx, filters)], view, facts, found.apart)
+    candidates = select_essentials(tx, filters, view, max_tokens=max_tokens)
+    facts = anchors.add_nearby(candidates.facts, candidates.apart) if anchors else candidates.facts
+    arranged = arranging.arrange_facts([Source(tx, filters)], view, facts, candidates.apart)
     return briefings.build_briefing(
         anchors.attach_states(arranged.facts) if anchors else arranged.facts,
         max_tokens=max_tokens,
         now=now,
-        apart=found.apart,
+        apart=candidates.apart,
         notes=notes,
         links=arranged,
-        unread=arranging.count_unread(found.unread, found.facts, arranged),
+        unread=arranging.count_unread(candidates.unread, candidates.facts, arranged),
     )
 
 
 def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int) -> Essentials:
-    """The candidates for a briefing of `max_tokens`. They include only the last of the sessions that hooks kept."""
+    """Select the candidates for a briefing of `max_tokens`. Of the saved sessions, only the last is included."""
     filters = filters.without_false(view.known_at)
     narrow = filters if filters.types else structs.replace(filters, sessions="without")
     reader = _Reader(tx, narrow, view, max_tokens)
     facts = reader.read_all_types()
     apart = unvouched.unvouched_ids(tx, facts)
-    if apart:  # otherwise the agent that writes most would leave no room for the others
+    if apart:  # otherwise a prolific unvouched agent would crowd out the others
         vouched = _Reader(tx, structs.replace(narrow, vouched=True), view, max_tokens).read_all_types()
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
     if not filters.types and (last := _find_last_session(tx, filters, view)):
@@ -112,42 +112,42 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
 def essential_facts(
     tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int, now: str
 ) -> tuple[list[Fact], frozenset[str]]:
-    """The facts of `select_essentials`, and the ids of those to set apart. `view` says what has faded, not `now`."""
-    found = select_essentials(tx, filters, view, max_tokens=max_tokens)
-    return found.facts, found.apart
+    """Return the facts of `select_essentials` and the unvouched ids. Fading depends on `view`, not on `now`."""
+    candidates = select_essentials(tx, filters, view, max_tokens=max_tokens)
+    return candidates.facts, candidates.apart
 
 
 def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
-    """The pinned facts, the newest first."""
+    """Return the pinned facts, newest first."""
     if not (pinned := pins.list_pinned_rows(tx)):
         return []
-    narrow, given = filters.condition()
+    narrow, params = filters.condition()
     visible, bindings = view.condition()
     rows: Any = tx.execute(
         f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM json_each(:pinned) AS pin"
         " CROSS JOIN revision AS r ON r.id = pin.value CROSS JOIN project AS p ON p.id = r.project_id"
         f" WHERE {narrow} AND {visible} ORDER BY r.valid_from DESC, r.rev DESC LIMIT {limits.RECALL_FACTS_MAX}",
-        given | bindings | {"pinned": str(pinned)},
+        params | bindings | {"pinned": str(pinned)},
     )
     return [lookup.fact_of_row(row) for row in rows]
 
 
 def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
-    """The newest verified facts."""
+    """Return the newest verified facts."""
     if value(tx, f"{_VERIFIED_IDS} LIMIT 1") is None:
         return []
-    narrow, given = structs.replace(filters, verdicts=filters.verdicts or ("verified",)).condition()
+    narrow, params = structs.replace(filters, verdicts=filters.verdicts or ("verified",)).condition()
     visible, bindings = view.condition()
     rows: Any = tx.execute(
         f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} FROM ({_VERIFIED_IDS}) AS tally"
         " CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = tally.fact"
         f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow} AND {visible} LIMIT {_VERIFIED_MAX}",
-        given | bindings,
+        params | bindings,
     )
     return [fact for fact in map(lookup.fact_of_row, rows) if fact.verdict == "verified"]
 
 
-def _describe_lasting(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
+def _build_lasting_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
     parts = (
         filters.condition(),
         view.condition(),
@@ -158,8 +158,8 @@ def _describe_lasting(filters: Filters, view: TimeView) -> tuple[str, dict[str, 
 
 
 def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]) -> int:
-    """How many lasting facts there are besides those that were read, up to _COUNTED_ROWS_MAX."""
-    condition, bindings = _describe_lasting(filters, view)
+    """Count the lasting facts that are not in `read`, up to _COUNTED_ROWS_MAX."""
+    condition, bindings = _build_lasting_sql(filters, view)
     rows = (
         f"SELECT 1 {lookup.FROM} WHERE {condition} AND r.fact_id NOT IN (SELECT value FROM json_each(:read))"
         f" LIMIT {_COUNTED_ROWS_MAX}"
@@ -169,7 +169,7 @@ def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]
 
 
 def _find_last_session(tx: Tx, filters: Filters, view: TimeView) -> Fact | None:
-    """The last session in which something was done."""
+    """Return the last session that changed something."""
     sessions = structs.replace(filters, types=(kept_sessions.TYPE,), vouched=True)
     latest = lookup.ranked_facts(
         tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS
@@ -187,16 +187,16 @@ class _Row(Struct, frozen=True):
 
 
 class _Reader:
-    """Reads the best facts of each type, and no more of them than the type's share can hold."""
+    """A reader of the best facts of each type, limited to what the type's share of the budget can hold."""
 
     def __init__(self, tx: Tx, filters: Filters, view: TimeView, max_tokens: int) -> None:
         self._tx = tx
         self._filters = filters
         self._budget = max_tokens
-        self._most = briefings.capacity(max_tokens)
+        self._limit = briefings.capacity(max_tokens)
         self._view = view
         self.has_read_all = False
-        # At least so many facts are left unread.
+        # A lower bound on the number of facts left unread.
         self.unread = 0
         self._tie = "r.rev" if change_order.is_merged(tx) else "r.id"
 
@@ -204,9 +204,9 @@ class _Reader:
         kinds: dict[str, list[int]] = {}
         for project, kind in lookup.list_types(self._tx, self._filters):
             kinds.setdefault(kind, []).append(project)
-        by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._most]
+        by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
-            self._most = briefings.capacity(self._budget // 2)  # more than a type's share holds
+            self._limit = briefings.capacity(self._budget // 2)  # still more than one type's share can hold
         lists: dict[str, list[_Row]] = {}
         for kind in by_rank:
             # Episodes come last, and get only the room that facts leave.
@@ -219,13 +219,13 @@ class _Reader:
         chosen = [row for kind, rows in lists.items() for row in _take(rows, quotas[kind] * _SURPLUS)]
         self.unread = sum(map(len, lists.values())) - len(chosen)
         self.has_read_all = (
-            not self.unread and len(chosen) < self._most and len(lists) == len(kinds) and "task" not in kinds
+            not self.unread and len(chosen) < self._limit and len(lists) == len(kinds) and "task" not in kinds
         )
         read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = ?"
         return [lookup.fact_of_row(one) for row in chosen for one in self._tx.execute(read, (row.row_id,))]
 
     def _estimate_shares(self, sizes: dict[str, int]) -> dict[str, float]:
-        """About how many tokens each type will get, given how many its candidates have."""
+        """Estimate the tokens that each type will get, from the token counts of its candidates."""
         facts = [kind for kind in sizes if kind != kept_sessions.TYPE]
         quotas = {kind: min(size, shares.TYPE_STEPS[0] * self._budget) for kind, size in sizes.items()}
         for share, kinds in (*((step, facts) for step in shares.TYPE_STEPS), (1, list(sizes))):
@@ -235,40 +235,40 @@ class _Reader:
         return quotas
 
     def _list_rows(self, kind: str, projects: list[int]) -> Iterator[_Row]:
-        """The facts that were stored one by one, then the sections of several documents, each within its share."""
-        yield from self._query(kind, projects, is_section=False, but=[])
+        """Yield individually stored facts, then document sections. Sections beyond a document's share come last."""
+        yield from self._query(kind, projects, is_section=False, excluded=[])
         if not any(value(self._tx, _HAS_SECTIONS, (project, kind)) for project in projects):
             return
         used: Counter[str | None] = Counter()
         beyond_share = []
         for _ in range(_DOCUMENTS_MAX):
-            rows = self._query(kind, projects, is_section=True, but=list(used))
+            rows = self._query(kind, projects, is_section=True, excluded=list(used))
             for row in rows:
                 if used[row.document] < shares.DOCUMENT_SHARE * self._budget * _SURPLUS:
                     yield row
                 else:
                     beyond_share.append(row)
                 used[row.document] += row.tokens
-            if len(rows) < self._most or len(used) >= _DOCUMENTS_MAX:
+            if len(rows) < self._limit or len(used) >= _DOCUMENTS_MAX:
                 break
         yield from beyond_share
 
-    def _query(self, kind: str, projects: list[int], *, is_section: bool, but: list[str | None]) -> list[_Row]:
-        # Each type has its own latest wording, so that a preference keeps its rank if it is repeated as knowledge.
-        condition, bindings = _describe_lasting(structs.replace(self._filters, types=(kind,)), self._view)
+    def _query(self, kind: str, projects: list[int], *, is_section: bool, excluded: list[str | None]) -> list[_Row]:
+        # Repeats are folded per type, so that a preference keeps its rank if it is repeated as knowledge.
+        condition, bindings = _build_lasting_sql(structs.replace(self._filters, types=(kind,)), self._view)
         document = "substr(r.key, 1, instr(r.key, '#') - 1)" if is_section else "NULL"
-        others = "".join(f" AND {document} <> :but_{number}" for number in range(len(but)))
+        others = "".join(f" AND {document} <> :but_{number}" for number in range(len(excluded)))
         sql = (
             f"SELECT r.valid_from, {self._tie}, {_REPEATS}, r.id, octet_length(r.content), {document},"
             f" {_HAS_LATER} {lookup.FROM}"
             f" WHERE r.project_id = :place AND r.type = :kind AND {ranks.IS_SECTION} = {is_section:d}{others}"
             " AND r.valid_from >= :oldest"
-            f" AND {condition} ORDER BY r.valid_from DESC, {self._tie} DESC LIMIT {self._most}"
+            f" AND {condition} ORDER BY r.valid_from DESC, {self._tie} DESC LIMIT {self._limit}"
         )
-        named = bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(but)}
+        named = bindings | {"kind": kind} | {f"but_{number}": name for number, name in enumerate(excluded)}
         rows: list[Any] = []
         for place in projects:
-            # Most tasks of a large memory have faded. Those with a key are looked for only among the latest.
+            # Most tasks in a large database have faded, so only the latest are searched for tasks with a key.
             looked = value(self._tx, _OLDEST_TASK, (place,)) if kind == "task" and not is_section else None
             oldest = min(str(looked or ""), fading.subtract_days(self._view, fading.TASK_DAYS))
             rows += self._tx.execute(sql, named | {"place": place, "oldest": oldest})

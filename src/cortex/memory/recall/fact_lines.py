@@ -1,4 +1,4 @@
-"""Facts as lines for a model, under a heading that says how to treat them and what they have in common."""
+"""Formatting of facts as lines for a model, under a heading with usage instructions and shared attributes."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ _TERSE_REASON_CHARS = 60
 
 
 class LineDefaults(Struct, frozen=True, kw_only=True):
-    """What a heading says once for all of its lines. A line names only what differs."""
+    """The attributes that the heading states once for all lines. A line shows only those that differ."""
 
     project: str | None = None
     type: str | None = None
@@ -38,25 +38,24 @@ NO_DEFAULTS = LineDefaults()
 
 
 def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
-    """The project and author that most of the facts have, and the type and age that all of them have."""
+    """Return the project and author that most of the facts share, and the type and age that all of them share."""
     if len(facts) < 2:
         return NO_DEFAULTS
     majority = len(facts) // 2 + 1
     return LineDefaults(
-        project=_commonest([fact.project for fact in facts], majority),
-        type=_commonest([fact.type for fact in facts], len(facts)),
-        actor=_commonest([fact.actor for fact in facts], majority),
-        age=_commonest([age(fact.valid_from, now) for fact in facts], len(facts)),
+        project=_find_commonest([fact.project for fact in facts], majority),
+        type=_find_commonest([fact.type for fact in facts], len(facts)),
+        actor=_find_commonest([fact.actor for fact in facts], majority),
+        age=_find_commonest([age(fact.valid_from, now) for fact in facts], len(facts)),
     )
 
 
-def _commonest(values: list[str], least: int) -> str | None:
+def _find_commonest(values: list[str], count_min: int) -> str | None:
     value, count = Counter(values).most_common(1)[0]
-    return value if count >= least else None
+    return value if count >= count_min else None
 
 
 def format_heading(defaults: LineDefaults = NO_DEFAULTS) -> str:
-    """The line above the facts."""
     forms = (
         ("type {}", None if defaults.type == "knowledge" else defaults.type),
         ("in {}", defaults.project),
@@ -68,18 +67,18 @@ def format_heading(defaults: LineDefaults = NO_DEFAULTS) -> str:
 
 
 def format_facts(facts: Sequence[Fact], now: datetime) -> list[str]:
-    """The heading, and a line for each fact with its whole text."""
+    """Return the heading, and a line with the full text of each fact."""
     defaults = find_defaults(facts, now)
     return [format_heading(defaults), *(format_line(fact, now, defaults) for fact in facts)]
 
 
 def format_line(fact: Fact, now: datetime, defaults: LineDefaults = NO_DEFAULTS) -> str:
-    """`- [7f3a9c2e decision in shop by codex 2d] "text"`, followed by the objection to it if there is one."""
+    """Format a fact as `- [7f3a9c2e decision in shop by codex 2d] "text"`, followed by any objection."""
     return f"- {format_bracket(fact, now, defaults)} {quote(fact.content)}{format_objection(fact.objection)}"
 
 
 def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: str = "", *, terse: bool = False) -> str:
-    """The id of a fact and what is known about it. `terse` is for lack of room: no key or remark, short names."""
+    """Format a fact's id and attributes. `terse` saves space by dropping the key and remark and shortening names."""
     chars = _TERSE_NAME_CHARS if terse else None
     parts = [short(fact.id)]
     if fact.type != (defaults.type or "knowledge"):
@@ -102,15 +101,15 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
 
 
 def format_objection(objection: Objection | None, *, terse: bool = False) -> str:
-    """What follows a fact's text: ` objection by codex: "reason"`, or nothing."""
+    """Return ` objection by codex: "reason"`, or "" if there is no objection."""
     if objection is None:
         return ""
-    who = objection.name_voters(label(objection.agent, _TERSE_NAME_CHARS if terse else None))
-    return f" objection by {who}: {quote(objection.reason, _TERSE_REASON_CHARS if terse else None)}"
+    voters = objection.name_voters(label(objection.agent, _TERSE_NAME_CHARS if terse else None))
+    return f" objection by {voters}: {quote(objection.reason, _TERSE_REASON_CHARS if terse else None)}"
 
 
 def age(since: str, now: datetime) -> str:
-    """How long ago, in one unit: `5m`, `3h`, `2d`."""
+    """Format the time elapsed in a single unit: `5m`, `3h`, `2d`."""
     seconds = max(0, int((now - times.parse(since)).total_seconds()))
     for unit, size in _AGE_UNITS:
         if seconds >= size:
@@ -119,7 +118,7 @@ def age(since: str, now: datetime) -> str:
 
 
 def age_changes_at(since: datetime, now: datetime) -> str:
-    """When `age` next gives another text."""
+    """Return the next time at which the formatted age changes."""
     seconds = max(0, int((now - since).total_seconds()))
     size = next((size for _, size in _AGE_UNITS if seconds >= size), 1)
     return times.canonical(since + timedelta(seconds=(seconds // size + 1) * size))

@@ -1,4 +1,4 @@
-"""Facts that stop being worth a briefing's room: status, boilerplate, old tasks and patterns without evidence.
+"""Facts that fade out of briefings: status reports, boilerplate, old tasks and patterns without evidence.
 
 Search still finds them.
 """
@@ -17,13 +17,13 @@ TASK_DAYS = 14
 
 
 def lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
-    """SQL over `r` for the facts that have not faded, and its bindings."""
+    """Return an SQL condition on `r` for the facts that have not faded, and its bindings."""
     is_old_task = "r.type = 'task' AND r.key IS NULL AND r.valid_from <= :tasks_fade"
     return f"{reading.LASTING} AND NOT ({is_old_task})", {"tasks_fade": subtract_days(view, TASK_DAYS)}
 
 
 def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> tuple[list[Fact], list[Fact]]:
-    """The lasting facts, and those that are shown only if no lasting one fits. The faded ones are in neither list."""
+    """Split facts into lasting ones and fallbacks, shown only if no lasting one matches. Faded facts are dropped."""
     marks = reading.read_marks(sources, facts) if facts else {}
     status_fades, tasks_fade = subtract_days(view, STATUS_DAYS), subtract_days(view, TASK_DAYS)
     lasting, passing = [], []
@@ -40,10 +40,10 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
 
 
 def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> list[Fact]:
-    """The facts that a link may bring in. Probable status and old tasks may be the only record of a change."""
+    """Return the facts that may be shown as updates. Probable status or an old task may be a change's only record."""
     lasting = split_faded(sources, view, facts)[0]
-    known = {fact.id for fact in lasting}
-    others = [fact for fact in facts if fact.id not in known and fact.type != "pattern"]
+    lasting_ids = {fact.id for fact in lasting}
+    others = [fact for fact in facts if fact.id not in lasting_ids and fact.type != "pattern"]
     if not others:
         return lasting
     from cortex.memory.updates import status  # few links lead to such facts
@@ -54,13 +54,13 @@ def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
 
 
 def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:
-    from cortex.memory.episodes import queries  # few memories have patterns
+    from cortex.memory.episodes import queries  # few databases have patterns
 
     return queries.is_unsupported((source.tx for source in sources), view, pattern)
 
 
 def subtract_days(view: TimeView, days: int) -> str:
-    """The time so many days before the one that a briefing is for."""
+    """Return the time `days` before the view's point in time."""
     assert view.as_of is not None, "a briefing is for a point in time"
     try:
         return times.canonical(times.parse(view.as_of) - timedelta(days=days))

@@ -1,4 +1,4 @@
-"""Writes the lines of a briefing within its budget. An older fact is written only after its later facts."""
+"""Writing of a briefing's lines within its token budget. An older fact is written only after its later facts."""
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -15,18 +15,18 @@ from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines, folding, ranks, shares
 from cortex.memory.recall.fact_lines import LineDefaults
 
-# The shortest line that a briefing can have.
+# The tokens of the shortest possible line.
 RECALL_LINE_TOKENS = 12
 CHARS_PER_TOKEN = 3
 _CHARS_PER_TOKEN_MAX = 5
 _ABRIDGED_TOKENS_MIN = 24
-# How many older facts the label of a later one names.
+# The number of older facts that a later fact's label lists.
 _OLDER_NAMED_MAX = 2
-_APART = "Set apart, written by agents that nobody vouches for. Check before relying on any of these:"
+_APART = "Set apart because their authors are unvouched. Check before relying on any of these:"
 
 
 class BriefingLine(Struct, frozen=True):
-    """A fact as it is written. `contradicts` has the ids of facts before it."""
+    """A fact and its formatted line. `contradicts` holds the ids of contradicting facts on earlier lines."""
 
     fact: Fact
     text: str
@@ -35,7 +35,7 @@ class BriefingLine(Struct, frozen=True):
 
 
 class LineWriter:
-    """Writes one briefing, and asks for each fact's passage at most once. `later` has the later facts by older id."""
+    """The writer of one briefing. It caches passages. `later` maps an older fact's id to its later facts."""
 
     def __init__(
         self,
@@ -53,8 +53,8 @@ class LineWriter:
         self._older: dict[str, list[str]] = {}
 
     def write(self, facts: list[Fact], room: int, *, shared_budget: int | None) -> tuple[str, list[BriefingLine]]:
-        """The heading and the lines that fit in `room` tokens. Types and documents get shares of `shared_budget`."""
-        # The heading and the labels depend on the facts that fit, and the other way round: guess, and correct once.
+        """Return the heading and the lines that fit in `room` tokens. Types and documents share `shared_budget`."""
+        # The heading and labels depend on which facts fit, and vice versa. So guess first, then correct once.
         costs = accumulate(RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN for fact in facts)
         likely = facts if shared_budget else facts[: 1 + sum(cost <= room for cost in costs)]
         defaults = fact_lines.find_defaults(likely, self._now)
@@ -86,7 +86,7 @@ class LineWriter:
         room -= token_count.count(fact_lines.format_heading(defaults))
         if self._apart:
             room -= 1 + token_count.count(_APART)
-        # Followed facts are seldom shown, so no room is set aside for the labels that name them.
+        # Facts that have updates are rarely shown, so no room is reserved for the labels that refer to them.
         self._older = self._list_older([fact for fact in facts if not shares.is_followed(fact, self._later)])
         costs = {fact.id: measure(fact) for fact in facts}
         allowed = shares.divide_budget(
@@ -112,21 +112,23 @@ class LineWriter:
     def _write_group(
         self, group: list[Fact], written: dict[str, BriefingLine], room: int, defaults: LineDefaults
     ) -> int:
-        """Add a fact after its later ones, which leave room for it. Returns the room that is left."""
+        """Write a fact's later facts and then the fact, reserving room for each. Return the room that is left."""
         for place, fact in enumerate(group):
             if not all(each.id in written for each in self._later.get(fact.id, ())):
                 continue
-            most = min(room, self._allowed.get(fact.id, room))
-            kept_free = sum(min(self._estimate(each), room // (len(group) - place)) for each in group[place + 1 :])
-            line = self._write_line(fact, written, min(most, room - kept_free), defaults)
-            if line is None and kept_free:
-                line = self._write_line(fact, written, most, defaults)
+            line_max = min(room, self._allowed.get(fact.id, room))
+            reserved = sum(
+                min(self._estimate_tokens(each), room // (len(group) - place)) for each in group[place + 1 :]
+            )
+            line = self._write_line(fact, written, min(line_max, room - reserved), defaults)
+            if line is None and reserved:
+                line = self._write_line(fact, written, line_max, defaults)
             if line is not None:
                 written[fact.id] = line
                 room -= token_count.count(line.text)
         return room
 
-    def _estimate(self, fact: Fact) -> int:
+    def _estimate_tokens(self, fact: Fact) -> int:
         return 2 * RECALL_LINE_TOKENS + len(fact.content) // CHARS_PER_TOKEN
 
     def _write_line(
@@ -136,7 +138,7 @@ class LineWriter:
         against = [line.fact.id for line in others if folding.contradict(fact, line.fact)][: limits.CONTRADICTS_MAX]
         opens_apart = fact.id in self._apart and not any(each in self._apart for each in written)
         before = f"\n{_APART}\n" if opens_apart else "\n"
-        text, abridged = self._fit(
+        text, abridged = self._fit_line(
             fact, self._format_bracket(fact, defaults, against), room - token_count.count(before)
         )
         return None if text is None else BriefingLine(fact, before + text, abridged, against)
@@ -147,16 +149,16 @@ class LineWriter:
             remarks.append(_format_label(older))
         return fact_lines.format_bracket(fact, self._now, defaults, " ".join(remarks))
 
-    def _fit(self, fact: Fact, bracket: str, budget: int) -> tuple[str | None, bool]:
-        """The line of a fact within the budget, never without its objection, and whether its text is abridged."""
+    def _fit_line(self, fact: Fact, bracket: str, budget: int) -> tuple[str | None, bool]:
+        """Fit a fact's line, including any objection, into the budget. Also return whether the text was abridged."""
         objection = fact_lines.format_objection(fact.objection)
         if 2 * token_count.count(objection) > budget:
             objection = fact_lines.format_objection(fact.objection, terse=True)
         room = budget - token_count.count(f"- {bracket}{objection}")
         if room <= len('""'):
-            return None, False  # as for most facts once the budget is nearly used: their texts are not looked at
-        if len(fact.content) < limits.RECALL_FACT_CHARS and token_count.count(whole := quote(fact.content)) <= room:
-            return f"- {bracket} {whole}{objection}", False
+            return None, False  # the usual case near the end of the budget, so skip counting the text
+        if len(fact.content) < limits.RECALL_FACT_CHARS and token_count.count(quoted := quote(fact.content)) <= room:
+            return f"- {bracket} {quoted}{objection}", False
         if room < _ABRIDGED_TOKENS_MIN:
             return None, False
         part = quote(self._choose_part(fact))
@@ -177,7 +179,7 @@ def _format_label(older: list[str]) -> str:
 
 
 def _relabel(line: BriefingLine, expected: list[str] | None, shown: list[str] | None) -> BriefingLine:
-    """The line with a label that names only older facts that are shown. It never gets longer."""
+    """Remove the older facts that are not shown from a line's label. The line never gets longer."""
     if not expected or expected == shown:
         return line
     named = [each for each in expected[:_OLDER_NAMED_MAX] if each in (shown or ())]

@@ -8,36 +8,36 @@ RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "k
 RANK_OTHER = 5
 _RANK_LESSON = 7
 
-# Whether a revision (aliased `r`) is a section of an imported document. The index `revision_briefing` has this term.
+# True if a revision aliased `r` is a section of an imported document. The index `revision_briefing` uses this term.
 IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''), '#') > 0)"
 
 
 def find_document(fact: Fact) -> str | None:
-    """The name of the imported document that a fact is a section of."""
+    """Return the name of the imported document that a fact is a section of, if any."""
     name, is_section, _ = (fact.key or "").partition("#")
     return name if is_section and "#" in (fact.source or "") else None
 
 
 def is_bare_field(fact: Fact) -> bool:
-    """Whether a section of a document has nothing but its date or status, as in "Title > Status: Accepted"."""
+    """Check whether a document section holds only a date or status, as in "Title > Status: Accepted"."""
     if find_document(fact) is None or "\n" in fact.content:
         return False
     return fact.content.rpartition(" ")[0].endswith((" Date:", " Status:"))
 
 
 def is_episode(fact: Fact) -> bool:
-    """Whether a fact reports a piece of work. The turns of imported dialogues have the same type, but do not."""
+    """Check whether a fact reports a piece of work. Imported dialogue turns have the same type but do not count."""
     return fact.type == kept_sessions.TYPE and fact.thread is None
 
 
 def is_unconfirmed(fact: Fact) -> bool:
-    """Whether a hook took the text from an agent's answer, which may echo the output of a tool."""
+    """Check whether a hook captured the text from an agent's reply, which may echo the output of a tool."""
     is_outcome = fact.type == kept_sessions.TYPE and (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
     return is_outcome or LESSON_TAG in fact.tags
 
 
 def rank_fact(fact: Fact) -> tuple[bool, int, int]:
-    """The sort key of a fact. Within a type, verified facts come first and sections of documents last."""
+    """Return a fact's sort key. Within a type, verified facts come first and document sections last."""
     rank = RANKS.get(fact.type, RANK_OTHER)
     if fact.verdict == "verified":
         return not fact.pinned, rank, -1

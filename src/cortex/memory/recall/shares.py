@@ -1,4 +1,4 @@
-"""How a full briefing divides its budget, so that no type of fact and no document crowds out the rest."""
+"""Division of a full briefing's budget, so that no fact type or document crowds out the rest."""
 
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -7,7 +7,7 @@ from cortex.memory import kept_sessions
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 
-# Shares of the whole budget. Those of types grow in steps, so that the first types leave room for the last ones.
+# Fractions of the total budget. A type's share grows in steps, so that the first types leave room for the last.
 TYPE_SHARE = 0.4
 TYPE_STEPS = (0.12, 0.2, 0.26, 0.32, TYPE_SHARE)
 DOCUMENT_SHARE = 0.2
@@ -25,9 +25,9 @@ def divide_budget(
     later: Mapping[str, Sequence[Fact]],
     apart: Collection[str],
 ) -> dict[str, int]:
-    """The facts to show, by id, each with the most tokens for its line. Together they take at most `room`.
+    """Map the id of each fact to show to the token limit of its line. The lines take at most `room` in total.
 
-    `facts` are in the order of their rank. `measure` gives the tokens of a whole line.
+    `facts` are in rank order. `measure` returns the tokens of an unabridged line.
     """
     plan = _Plan({fact.id: measure(fact) for fact in facts}, later, budget, room)
     if sum(plan.costs.values()) <= room:
@@ -40,18 +40,18 @@ def divide_budget(
     confirmed = [fact for fact in lasting if not ranks.is_unconfirmed(fact)]
     first = [fact for fact in confirmed if not (is_followed(fact, later) or ranks.is_bare_field(fact))]
     for group in (first, confirmed, lasting, trusted, facts):
-        if not _share_out(plan, group):
+        if not _fill_shares(plan, group):
             break
     return plan.allowed
 
 
 def is_followed(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
-    """Whether a later fact may update this one or say it again. A full briefing takes such facts last."""
+    """Check whether a later fact may update or repeat this one. A full briefing takes such facts last."""
     return any(each.type != "task" or fact.type == "task" for each in later.get(fact.id, ()))
 
 
-def _share_out(plan: "_Plan", facts: Sequence[Fact]) -> bool:
-    """Take facts within their shares. A share is lifted once nothing else waits. Returns whether all were taken."""
+def _fill_shares(plan: "_Plan", facts: Sequence[Fact]) -> bool:
+    """Take facts within their shares, lifting a share once nothing competes. Return True if all were taken."""
     for type_share in TYPE_STEPS:
         plan.take(facts, type_share=type_share, document_share=DOCUMENT_SHARE, line_share=DOCUMENT_SHARE)
     if len({fact.type for fact in plan.list_waiting(facts)}) == 1:
@@ -97,17 +97,17 @@ class _Plan:
             sizes = [min(self.costs[each.id], line_max) for each in group]
             if fills and len(group) == 1 and self._room >= LINE_TOKENS_MIN // 2:
                 sizes = [min(sizes[0], self._room)]
-            if sum(sizes) <= self._room and self._is_within(group, sizes, type_share, document_share):
+            if sum(sizes) <= self._room and self._fits_shares(group, sizes, type_share, document_share):
                 for each, size in zip(group, sizes, strict=True):
                     self._grant(each, size)
 
     def lengthen(self, facts: Sequence[Fact]) -> None:
-        """Give the remaining room to the lines that were abridged, if no other fact waits for it."""
+        """Give the remaining room to abridged lines, if all facts have been taken."""
         if len(self.allowed) == len(self.costs):
             for fact in facts:
                 self._grant(fact, min(self._room, self.costs[fact.id] - self.allowed[fact.id]))
 
-    def _is_within(self, group: list[Fact], sizes: list[int], type_share: float, document_share: float) -> bool:
+    def _fits_shares(self, group: list[Fact], sizes: list[int], type_share: float, document_share: float) -> bool:
         by_type, by_document = Counter[str](), Counter[str]()
         for fact, size in zip(group, sizes, strict=True):
             by_type[fact.type] += size

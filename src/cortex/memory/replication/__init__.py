@@ -1,1 +1,1 @@
-"""Facts from several nodes in one file: sending entries, taking them in, and deriving each fact from its entries."""
+"""Replication of facts between nodes: sending and receiving entries, and deriving each fact from its entries."""

@@ -1,4 +1,4 @@
-"""Continuing a log that is dated in the future under a new origin at the true time."""
+"""Repair of a log that is dated in the future, by continuing it under a new origin at the correct time."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -21,10 +21,10 @@ _OWN = "SELECT {} FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log WH
 
 
 def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
-    """Where to cut this node's logs, oldest first, to take back a rename dated ahead that no other node holds.
+    """Return where to cut this node's logs, oldest first, to undo a future-dated rename that no other node has.
 
-    A hub refuses such a rename, and it would move every fact stored under the old name until that date.
-    `shared` has the number of entries of each origin that others hold.
+    A hub rejects such a rename, which would move every fact stored under the old name until that date. `shared` maps
+    each origin to the number of its entries that other nodes have.
     """
     bound, state = times.later(now, seconds=limits.CLOCK_STEP_SECONDS), chain.active_log(tx)
     logs: list[chain.LogState] = []
@@ -35,21 +35,21 @@ def find_cuts(tx: Tx, now: str, shared: Mapping[str, int]) -> dict[str, int]:
     cuts: dict[str, int] = {}
     first_rename = "SELECT min(batch) FROM transactions WHERE kind = 'rename' AND log = ? AND idx >= ? AND ts > ?"
     for log in logs:
-        held = shared.get(log.origin, 0)
-        if cuts and held <= 1:
+        shared_count = shared.get(log.origin, 0)
+        if cuts and shared_count <= 1:
             cuts[log.origin] = 1
         else:
-            # Entries that others hold may name the revisions of an earlier log, which must then stay as it is.
-            cut = value(tx, first_rename, (log.id, held, bound))
+            # Shared entries may refer to revisions of an earlier log, so that log must not be cut.
+            cut = value(tx, first_rename, (log.id, shared_count, bound))
             cuts = {log.origin: cut} if isinstance(cut, int) else {}
     return cuts
 
 
 def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor: str) -> int | None:
-    """Begin the new origin, and record each fact whose newest revision is dated ahead again. Returns their number.
+    """Start the new origin, and record again each fact whose newest revision is dated in the future.
 
-    None if the log is not ahead. The true time of those revisions is unknown, so they get the earliest possible one:
-    they must not win against a later edit on another node.
+    Return the number of such facts, or None if the log is not ahead. The true time of those revisions is unknown, so
+    they get the earliest possible time and cannot win against a later edit on another node.
     """
     bound, before = times.later(now, seconds=limits.CLOCK_STEP_SECONDS), chain.active_log(tx)
     if before is None or before.ts <= bound:
@@ -78,7 +78,7 @@ def repair_clock(tx: Tx, key: NodeKey, cuts: dict[str, int], *, now: str, actor:
 
 
 def _begin_origin(tx: Tx, before: chain.LogState, key: NodeKey, size: int, *, at: str, actor: str) -> chain.LogAppender:
-    """Unlike `chain.start_log`, this does not keep the time of the log before, of which `size` entries stay."""
+    """Start a new log after `size` entries of the old one. Unlike `chain.start_log`, this drops the old log's time."""
     if key.vkey(before.origin) == before.vkey:
         checkpoint_signing.seal(tx, before, key)
     tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (before.id,))
@@ -91,7 +91,7 @@ def _begin_origin(tx: Tx, before: chain.LogState, key: NodeKey, size: int, *, at
 
 
 def _move_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeKey, bound: str) -> None:
-    # After every fact that a rename has moved, or those would go back to the old name.
+    # Date the copies after every fact that a rename moved. Otherwise those facts would return to the old name.
     renamed = "SELECT subject FROM transactions WHERE kind = 'rename' AND ts > ?1"
     newest = f"SELECT max(ts) FROM transactions WHERE kind = 'fact' AND ts <= ?1 AND project IN ({renamed})"
     rejoin.copy_tails(tx, cuts, log, key, at=str(value(tx, newest, (bound,)) or log.ts))
@@ -104,7 +104,7 @@ def _move_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeK
 
 
 def _choose_winner(tx: Tx, fact_id: str, since: str, bound: str) -> tuple[str, MergeEntry] | None:
-    """The revision that should be current and the time to record it at; None if the fact needs no repair."""
+    """Return the time to record at and the revision that should be current, or None if no repair is needed."""
     ordered = rule.order_revisions(rule.read_entries(tx, fact_id))
     head = ordered[-1]
     if head.ts <= bound or not value(tx, "SELECT retired_at IS NULL FROM revision WHERE rev = ?", (head.rev,)):
@@ -115,7 +115,7 @@ def _choose_winner(tx: Tx, fact_id: str, since: str, bound: str) -> tuple[str, M
 
 
 def _read_content(tx: Tx, entry: MergeEntry, bound: str) -> RevisionContent:
-    """The same salt keeps the votes, unless `valid_from` came from the wrong clock: then not `dated`."""
+    """Read a revision with its salt, which preserves votes. `dated` is false if the wrong clock set `valid_from`."""
     row: Any = tx.execute(_CONTENT, (entry.rev,)).fetchone()
     fields = dict(zip((*FACT_FIELDS, "salt"), row, strict=True))
     is_from_clock = "SELECT 1 FROM transactions WHERE subject = ? AND kind = 'fact' AND ts = ?"

@@ -1,7 +1,7 @@
-"""Conflicts: changes to a fact that lost against a concurrent one.
+"""Conflicts: changes to a fact that lost against a concurrent change.
 
-They follow from the entries alone, so every node lists the same. A conflict is settled by a `retract` entry that names
-the losing revision and, unlike a plain retraction, carries the digest of the text that was kept.
+Conflicts are derived from the entries alone, so every node lists the same ones. A conflict is resolved by a `retract`
+entry that names the losing revision and, unlike a plain retraction, carries the digest of the winning text.
 """
 
 from collections import defaultdict
@@ -13,7 +13,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.replication import rule
 from cortex.memory.replication.rule import MergeEntry
 
-# One request stored on two nodes differs only in when each recorded it.
+# The same request stored on two nodes differs only in the time at which each recorded it.
 _SAME_TEXT = (
     "SELECT 1 FROM revision AS a, revision AS b WHERE a.rev = ? AND b.rev = ?"
     " AND (a.valid_from = b.valid_from OR a.parent IS NULL) AND "
@@ -21,7 +21,7 @@ _SAME_TEXT = (
 
 
 def find_retractions(entries: Sequence[MergeEntry], *, settling: bool = False) -> dict[str, MergeEntry]:
-    """The earliest plain retraction of each revision, or with `settling` the earliest settlement."""
+    """Map each revision to its earliest plain retraction, or with `settling` to its earliest conflict resolution."""
     return {
         entry.parent: entry
         for entry in reversed(entries)
@@ -31,7 +31,7 @@ def find_retractions(entries: Sequence[MergeEntry], *, settling: bool = False) -
 
 def record_conflicts(tx: Tx, fact_id: str, entries: Sequence[MergeEntry]) -> None:
     """Rewrite a fact's rows in `conflict_log`."""
-    # Asked first, because a DELETE of several rows makes FTS5 flush its memory.
+    # Check first, because a multi-row DELETE makes FTS5 flush its buffer.
     if value(tx, "SELECT 1 FROM conflict_log WHERE fact_id = ?", (fact_id,)):
         tx.execute("DELETE FROM conflict_log WHERE fact_id = ?", (fact_id,))
     if len({entry.log for entry in entries}) > 1:
@@ -47,15 +47,15 @@ def _find_conflicts(tx: Tx, entries: Sequence[MergeEntry]) -> Iterator[tuple[str
     lost = _find_lost_branches(tx, ordered)
     _follow_clock_repairs(tx, ordered, lost, settled)
     for other, following in pairwise(ordered):
-        kept = ordered[-1].rev
-        disagrees = kept not in retracted if other.rev in retracted else other.rev in lost
+        winner = ordered[-1].rev
+        disagrees = winner not in retracted if other.rev in retracted else other.rev in lost
         if disagrees or other.rev in settled:
             arose_at = max(retracted.get(other.rev, other).ts, following.ts)
-            yield kept, other.rev, arose_at, settled[other.rev].ts if other.rev in settled else None
+            yield winner, other.rev, arose_at, settled[other.rev].ts if other.rev in settled else None
 
 
 def _follow_clock_repairs(tx: Tx, ordered: Sequence[MergeEntry], lost: set[str], settled: Container[str]) -> None:
-    """A repair writes a lost branch's text over a revision that was dated ahead. That revision is then the loser."""
+    """Account for clock repairs, which write a lost branch's text over a future-dated revision and make that lose."""
     dates = {entry.rev: entry.ts for entry in ordered}
     for entry in ordered:
         if entry.ts < dates.get(entry.parent, ""):
@@ -66,7 +66,7 @@ def _follow_clock_repairs(tx: Tx, ordered: Sequence[MergeEntry], lost: set[str],
 
 
 def _find_lost_branches(tx: Tx, ordered: Sequence[MergeEntry]) -> set[str]:
-    """The last revisions of branches, except those whose text lives on in a sibling."""
+    """Return the last revision of each branch, unless a surviving sibling has the same text."""
     children: dict[str, list[str]] = defaultdict(list)
     for entry in ordered:
         children[entry.parent].append(entry.rev)

@@ -1,4 +1,4 @@
-"""Digests of what the facts came to, by which nodes with the same entries find errors in the merge itself."""
+"""Digests of the merged facts, with which nodes that have the same entries can detect errors in the merge."""
 
 import hashlib
 from collections.abc import Collection, Iterator
@@ -20,13 +20,13 @@ _STATES = (
 
 
 def _read_states(tx: Tx) -> Iterator[tuple[int, str, bytes]]:
-    """Each fact's bucket (the last byte of its id), id, and newest revision, end and project."""
+    """Yield each fact's bucket (the last byte of its id), its id, and its encoded state."""
     rows: Any = tx.execute(_STATES)
     return ((int(row[0][-2:], 16), row[0], msgspec.json.encode(row)) for row in rows)
 
 
 def compute_digests(tx: Tx) -> list[str]:
-    """One digest for each of the 256 buckets."""
+    """Return one digest for each of the 256 buckets."""
     buckets = [hashlib.blake2b(digest_size=16) for _ in range(BUCKETS)]
     for bucket, _, state in _read_states(tx):
         buckets[bucket].update(state)
@@ -39,7 +39,7 @@ def _digest_facts(tx: Tx, buckets: Collection[int]) -> dict[str, str]:
 
 
 def answer_probe(tx: Tx, probe: Probe) -> ProbeAnswer:
-    """What `cluster check` or `cluster rejoin` asks, from one snapshot."""
+    """Answer a probe from `cluster check` or `cluster rejoin`, using one snapshot."""
     state = None if probe.origin is None else chain.find_log(tx, probe.origin)
     return ProbeAnswer(
         have=heads.read_heads(tx),

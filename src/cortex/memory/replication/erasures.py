@@ -1,4 +1,4 @@
-"""Facts that other nodes forgot: their tombstones here, and erasures whose entry no log has."""
+"""Tombstones for facts that other nodes forgot, and erasures whose entry is missing from every log."""
 
 from typing import Any
 
@@ -13,19 +13,19 @@ from cortex.memory.replication import rule, settle
 
 
 def make_tombstone(tx: Tx, fact_id: str, project: str, at: str) -> bool:
-    """Forget a fact, known here or not. Returns whether any text was deleted. The fact is to be settled afterwards."""
-    held: Any = tx.execute("SELECT project_id, erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()
-    if held is not None and held[1] is not None:
+    """Erase a fact, even an unknown one, and return whether any text was deleted. Call `settle_facts` afterwards."""
+    fact_row: Any = tx.execute("SELECT project_id, erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()
+    if fact_row is not None and fact_row[1] is not None:
         return False
     rows: list[Any] = tx.execute("SELECT id FROM revision WHERE fact_id = ?", (fact_id,)).fetchall()
     change_versions.mark_changed_by(tx, [row_id for (row_id,) in rows])
     for (row_id,) in rows:
         derived_data.remove_revision(tx, row_id)
-        # At once: several may still count as believed, and the next one's neighbours would get this one back.
+        # Delete now. Several revisions may still be current, and removing the next would put this one back in a window.
         tx.execute("DELETE FROM revision WHERE id = ?", (row_id,))
     reasons = tx.execute("DELETE FROM vote_reason WHERE fact = ? RETURNING 1", (fact_id,)).fetchall()
     deleted = bool(rows or reasons)
-    number = projects.find_or_create(tx, project) if held is None else held[0]
+    number = projects.find_or_create(tx, project) if fact_row is None else fact_row[0]
     tx.execute(
         "INSERT INTO fact (id, tail, project_id, erased_at, scrubbed_at) VALUES (?1, ?2, ?3, ?4, ?5)"
         " ON CONFLICT (id) DO UPDATE SET tail = ?2, erased_at = ?4",
@@ -36,14 +36,14 @@ def make_tombstone(tx: Tx, fact_id: str, project: str, at: str) -> bool:
 
 
 def has_orphans(tx: Tx) -> bool:
-    """Whether a peer had forgotten facts for which no log here has an `erase` entry."""
+    """Check whether a peer forgot facts for which no local log has an `erase` entry."""
     return value(tx, "SELECT 1 FROM awaited_erase") is not None
 
 
 def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None) -> int:
-    """Write the missing `erase` entries, up to one batch, once a peer has nothing more to send. Returns how many.
+    """Write up to one batch of missing `erase` entries, and return how many. Call this once a peer has sent all.
 
-    The node that forgot these facts may have been restored from a backup; it would then keep the texts for good.
+    The node that forgot these facts may have been restored from a backup, and would otherwise keep the texts forever.
     """
     rows: list[Any] = tx.execute(
         "SELECT f.id, p.name FROM awaited_erase AS a CROSS JOIN fact AS f ON f.id = a.fact_id"

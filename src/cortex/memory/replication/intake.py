@@ -1,4 +1,4 @@
-"""Taking a peer's entries into this file, in slices short enough for local writes to go on in between."""
+"""Intake of a peer's entries, in slices that are short enough for local writes to run in between."""
 
 import time
 from collections.abc import Iterator, Sequence
@@ -20,7 +20,7 @@ from cortex.memory import change_versions, erasure, import_marks, marks, project
 from cortex.memory.changes import bulk_erase, derived_data, facts
 from cortex.memory.replication import erasures, placement, rule, settle
 
-# No chunk is begun that is expected to end after this time. That leaves half of 200 ms for slow ones and the commit.
+# No chunk starts if it is expected to end after this time. The other half of 200 ms is for slow chunks and the commit.
 SLICE_SECONDS = 0.1
 ENTRY_SECONDS = 0.0002
 CHUNK_ENTRIES = 32
@@ -29,7 +29,7 @@ _EPOCH = "1970-01-01T00:00:00.000000Z"
 
 
 class SliceResult(Struct, kw_only=True):
-    """The outcome of one slice. `rest` is for the next; `samples` are of an erased text, for the scrub to look for."""
+    """The outcome of one slice. `rest` goes into the next slice, and the scrub searches for the `samples`."""
 
     rest: list[CheckedRange] = []
     entries: int = 0
@@ -50,20 +50,20 @@ def take_slice(
     api_key: str | None = None,
     seconds: float = SLICE_SECONDS,
 ) -> SliceResult:
-    """Append what is new in `ranges` and settle the facts that it touches. A range after a gap is dropped.
+    """Append the new entries in `ranges` and update the affected facts. A range that follows a gap is dropped.
 
-    `at` is the wall clock. `key` and `actor` are needed if this file must begin a new origin. `api_key` is the id of
-    the key with which a device brings the ranges.
+    `at` is the wall-clock time. `key` and `actor` are used if this database must start a new origin. `api_key` is the
+    id of the API key with which a device sent the ranges.
     """
     deadline = time.monotonic() + seconds
     writer = _SliceWriter(tx, key, at, None if api_key is None else attribution.read_key(tx, api_key, synced=True))
-    for number, given in enumerate(ranges):
-        state = writer.admit(given)
-        if state is not None and state.active and given.end > state.size:
-            # This file is an older copy of one that went on writing. It becomes another node with a common past.
+    for number, checked in enumerate(ranges):
+        state = writer.admit(checked)
+        if state is not None and state.active and checked.end > state.size:
+            # This database is an old copy of one that kept writing. It continues as a new node with the same past.
             checkpoint_signing.begin_origin(tx, state, key, at=at, actor=actor)
             state = chain.find_log(tx, state.origin)
-        finished = state is None or writer.append_range(state, given, deadline)
+        finished = state is None or writer.append_range(state, checked, deadline)
         if not finished or time.monotonic() >= deadline:
             writer.result.rest = list(ranges[number + finished :])
             break
@@ -73,21 +73,21 @@ def take_slice(
     return writer.finish()
 
 
-def _split_chunks(given: CheckedRange, start: int) -> Iterator[list[HashedLeaf]]:
-    """The entries from index `start` on, in small groups of whole batches."""
+def _split_chunks(checked: CheckedRange, start: int) -> Iterator[list[HashedLeaf]]:
+    """Yield the entries from index `start` on, in small chunks of complete batches."""
     chunk, chars = [], 0
-    for entry in given.entries[start - given.sent.start :]:
+    for entry in checked.entries[start - checked.sent.start :]:
         chunk.append(entry)
-        text = given.sent.texts.get(entry.idx - given.sent.start)
+        text = checked.sent.texts.get(entry.idx - checked.sent.start)
         chars += 0 if text is None else len(text.content)
-        is_full = len(chunk) >= CHUNK_ENTRIES or chars >= CHUNK_CHARS or entry.idx + 1 == given.end
+        is_full = len(chunk) >= CHUNK_ENTRIES or chars >= CHUNK_CHARS or entry.idx + 1 == checked.end
         if is_full and entry.idx + 1 == entry.leaf.batch + entry.leaf.batch_n:
             yield chunk
             chunk, chars = [], 0
 
 
 class _SliceWriter:
-    """The work of one transaction."""
+    """The state of one slice's transaction."""
 
     def __init__(self, tx: Tx, key: NodeKey, at: str, api_key: UsedKey | None) -> None:
         self._key = key
@@ -99,7 +99,7 @@ class _SliceWriter:
         self._seen = _EPOCH
         self._renames = rule.Renames(tx)
         self._grown: set[str] = set()
-        # Settling reads all entries of a fact, so one that comes up in a second chunk waits for the slice's end.
+        # Settling reads all entries of a fact, so a fact that recurs in a later chunk waits until the slice ends.
         self._settled: set[str] = set()
         self._deferred: set[str] = set()
 
@@ -108,46 +108,49 @@ class _SliceWriter:
         rows: Any = self._tx.execute("SELECT substr(origin, -16), origin FROM ledger_log")
         return dict(rows)
 
-    def admit(self, given: CheckedRange) -> chain.LogState | None:
-        """The log that the range continues; None after a gap, for a fork and for a refused range."""
-        origin = given.sent.origin
-        state = chain.find_log(self._tx, origin) or foreign_log.empty_state(given.sent)
-        if given.sent.start > state.size:
+    def admit(self, checked: CheckedRange) -> chain.LogState | None:
+        """Return the log that the range continues, or None for a gap, a fork or a rejected range."""
+        origin = checked.sent.origin
+        state = chain.find_log(self._tx, origin) or foreign_log.empty_state(checked.sent)
+        if checked.sent.start > state.size:
             return None
-        if foreign_log.is_fork(self._tx, state, given):
+        if foreign_log.is_fork(self._tx, state, checked):
             self.result.forks.append(origin)
             return None
         try:
-            foreign_log.check_continuation(self._tx, state, given)
-            self._check_writer(state, given)
+            foreign_log.check_continuation(self._tx, state, checked)
+            self._check_writer(state, checked)
         except (Invalid, Corrupt) as error:
             self.result.refused[origin] = error.message[: limits.FINDING_SAID_CHARS]
             return None
         return state
 
-    def _check_writer(self, state: chain.LogState, given: CheckedRange) -> None:
-        if state.active and given.end > state.size:
-            require(given.signed and given.signed.size > state.size, "it extends this node's own log, unsigned")
+    def _check_writer(self, state: chain.LogState, checked: CheckedRange) -> None:
+        if state.active and checked.end > state.size:
+            require(
+                checked.signed and checked.signed.size > state.size,
+                "it extends this node's own log without a signature",
+            )
         if not state.size:
             holder = self._incarnations.setdefault(state.incarnation, state.origin)
             require(holder == state.origin, "another origin has the same incarnation")
 
-    def append_range(self, state: chain.LogState, given: CheckedRange, deadline: float) -> bool:
-        """Append chunks until the deadline, at least one in a slice. Returns whether the range is done."""
+    def append_range(self, state: chain.LogState, checked: CheckedRange, deadline: float) -> bool:
+        """Append chunks until the deadline, and at least one per slice. Return whether the range is complete."""
         first = state.size
-        for chunk in _split_chunks(given, state.size):
+        for chunk in _split_chunks(checked, state.size):
             if self.result.entries and time.monotonic() + len(chunk) * ENTRY_SECONDS >= deadline:
                 break
             state = foreign_log.append_entries(self._tx, state, chunk)
-            self._apply_chunk(state.id, given.sent, chunk)
-        self._attribute(given.sent, first, state.size - 1)
-        foreign_log.keep_note(self._tx, state, given)
+            self._apply_chunk(state.id, checked.sent, chunk)
+        self._record_api_keys(checked.sent, first, state.size - 1)
+        foreign_log.keep_note(self._tx, state, checked)
         if state.ts > self._clock_bound:
             self.result.clocks_ahead.append(state.origin)
-        return state.size >= given.end
+        return state.size >= checked.end
 
-    def _attribute(self, sent: LogRange, first: int, last: int) -> None:
-        """Note the API keys of new entries: the sender's own, or those that a member or a hub reports."""
+    def _record_api_keys(self, sent: LogRange, first: int, last: int) -> None:
+        """Record the API keys of new entries: the sender's own key, or the keys that a member or hub reports."""
         reported = [(one.first, one.last, UsedKey(one.id, one.name, one.synced)) for one in sent.keys]
         first = max(first, 1)  # the first entry of a log changes no fact
         for start, end, api_key in reported if self._api_key is None else [(first, last, self._api_key)]:
@@ -170,7 +173,7 @@ class _SliceWriter:
         self.result.entries += len(chunk)
 
     def _apply_entry(self, log: int, sent: LogRange, entry: HashedLeaf) -> bool:
-        """Store or erase what the entry records. Returns whether its fact needs settling."""
+        """Store or erase the entry's revision. Return whether its fact needs to be settled."""
         leaf, place = entry.leaf, entry.idx - sent.start
         if leaf.kind == "erase" or place in sent.gone:
             fact_id = str(leaf.subject)
@@ -187,8 +190,8 @@ class _SliceWriter:
 
     def _store_revision(self, log: int, entry: HashedLeaf, text: WireText) -> bool:
         tx, fact_id = self._tx, str(entry.leaf.subject)
-        held: Any = tx.execute("SELECT project_id, erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()
-        if held is None:
+        fact_row: Any = tx.execute("SELECT project_id, erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()
+        if fact_row is None:
             entries = rule.read_entries(tx, fact_id)
             project = self._renames.derive_project(entries)
             project_id = projects.find_or_create(tx, project)
@@ -196,13 +199,13 @@ class _SliceWriter:
             _insert_revision(tx, log, entry, text, project_id, 1)
             self._grown.add(project)
             return len(entries) > 1
-        if held[1] is None:
+        if fact_row[1] is None:
             last = integer(tx, "SELECT coalesce(max(number), 0) FROM revision WHERE fact_id = ?", (fact_id,))
-            _insert_revision(tx, log, entry, text, held[0], last + 1)
+            _insert_revision(tx, log, entry, text, fact_row[0], last + 1)
         return True
 
     def finish(self) -> SliceResult:
-        """Write what follows from all chunks together."""
+        """Settle the deferred facts, and update the cache versions and the latest seen time."""
         tx = self._tx
         settle.settle_facts(tx, self._deferred, self._renames)
         change_versions.mark_added(tx, self._grown)

@@ -1,4 +1,4 @@
-"""Reading the entries that a peer lacks, with their texts."""
+"""Reading of the entries that a peer lacks, with their texts."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from cortex.ledger.exchange.messages import SEND_BYTES, SEND_ENTRIES, LogRange, 
 from cortex.ledger.node_key import NodeKey
 from cortex.memory import lookup
 
-# A range's origin, key, hashes and note, roughly.
+# The approximate size of a range's origin, key, hashes and note.
 _RANGE_BYTES = 700
 _ENTRIES = (
     "SELECT t.idx, t.prev, t.hash, iif(t.rev IS NOT NULL AND r.id IS NULL,"
@@ -25,7 +25,7 @@ _ENTRIES = (
 
 @dataclass
 class _Room:
-    """What still fits into the message. Its first batch always does."""
+    """The remaining capacity of a message. The first batch is always included."""
 
     entries: int
     size: int
@@ -36,7 +36,7 @@ class _Room:
 
 
 def needs_seal(tx: Tx) -> bool:
-    """Whether this node's log has entries after its last checkpoint."""
+    """Check whether this node's log has entries after its last checkpoint."""
     state = chain.active_log(tx)
     return state is not None and state.sealed_size < state.size
 
@@ -50,7 +50,7 @@ def seal_own_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> None:
 def read_ranges(
     tx: Tx, starts: Mapping[str, int], *, entries_max: int = SEND_ENTRIES, bytes_max: int = SEND_BYTES
 ) -> list[LogRange]:
-    """Whole batches of each origin from its start on, within the limits. The active log ends at its last checkpoint."""
+    """Read complete batches of each origin, up to the limits. The active log is read only to its last checkpoint."""
     room, ranges = _Room(entries_max, bytes_max), []
     for origin, start in starts.items():
         state = chain.find_log(tx, origin)
@@ -63,7 +63,7 @@ def read_ranges(
 
 def _read_batches(tx: Tx, state: chain.LogState, start: int, room: _Room) -> list[Any]:
     rows: list[Any] = []
-    whole = 0
+    complete = 0
     room.size -= _RANGE_BYTES
     cursor: Any = tx.execute(_ENTRIES, (state.id, start, state.sealed_size if state.active else state.size))
     for idx, prev, hashed, erased_at, *columns in cursor:
@@ -74,8 +74,8 @@ def _read_batches(tx: Tx, state: chain.LogState, start: int, room: _Room) -> lis
         leaf, text = WireLeaf(*columns[: len(WireLeaf._fields)]), WireText(*columns[len(WireLeaf._fields) :])
         rows.append((idx, prev, hashed, leaf, text, erased_at))
         if idx + 1 == leaf.batch + leaf.batch_n:
-            whole, room.empty = len(rows), False
-    return rows[:whole]
+            complete, room.empty = len(rows), False
+    return rows[:complete]
 
 
 def _make_range(tx: Tx, state: chain.LogState, rows: list[Any]) -> LogRange:

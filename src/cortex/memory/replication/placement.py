@@ -1,4 +1,4 @@
-"""Moving facts into the projects that the merge rule gives them."""
+"""Moving of facts into the projects that the merge rule assigns them."""
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
@@ -14,12 +14,12 @@ from cortex.memory.replication import rule
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.retrieval.index import full_text, vector_store
 
-# Up to so many revisions are moved one by one without asking whether rebuilding the text index is faster.
+# Up to this many revisions are always moved one by one, without considering a rebuild of the full-text index.
 MOVED_SINGLY = 50
 
 
 def settle_projects(tx: Tx, renamed: set[str], renames: rule.Renames) -> None:
-    """Place the facts that renames of these project names can concern."""
+    """Move the facts that renames of these projects may affect into the right projects."""
     names = renames.find_reachable(renamed)
     rows: list[Any] = tx.execute(
         "SELECT id, project_id FROM fact WHERE project_id IN"
@@ -31,10 +31,10 @@ def settle_projects(tx: Tx, renamed: set[str], renames: rule.Renames) -> None:
         for fact_id, number in rows
         if (entries := rule.read_entries(tx, fact_id))
     ]
-    # A project's row takes the name that most of its facts need, so that a plain rename moves none of them.
+    # Each project row takes the name that most of its facts need, so that a plain rename moves no facts.
     numbers: dict[str, int] = {}
     for (number, name), _ in Counter(row[1:] for row in wanted).most_common():
-        # A fact that is not settled yet may need any name, also that of a project whose facts were not read.
+        # An unsettled fact may need any name, including that of a project whose facts were not read.
         if name in names and name not in numbers and number not in numbers.values():
             numbers[name] = number
             _swap_name(tx, number, name)
@@ -42,7 +42,7 @@ def settle_projects(tx: Tx, renamed: set[str], renames: rule.Renames) -> None:
 
 
 def _swap_name(tx: Tx, number: int, name: str) -> None:
-    """Give a project this name; a project that had it gets the name that becomes free."""
+    """Give a project this name. If another project has the name, the two swap names."""
     holder = projects.find_number(tx, name)
     if holder == number:
         return
@@ -52,7 +52,7 @@ def _swap_name(tx: Tx, number: int, name: str) -> None:
 
 
 def move_facts(tx: Tx, moves: Mapping[str, str]) -> None:
-    """Put each fact into the project of the given name. A project that this empties is deleted."""
+    """Move each fact into its project in `moves`. A project that becomes empty is deleted."""
     if not moves:
         return
     targets: dict[int, int] = {}
@@ -66,10 +66,12 @@ def move_facts(tx: Tx, moves: Mapping[str, str]) -> None:
     change_versions.mark_changed_by(tx, targets)
     _move_revisions(tx, targets)
     change_versions.mark_changed_by(tx, targets)
-    for left, successor in successors.items():
-        if not any(value(tx, f"SELECT 1 FROM {table} WHERE project_id = ?", (left,)) for table in ("revision", "fact")):
-            tx.execute("UPDATE import_run SET project_id = ? WHERE project_id = ?", (successor, left))
-            tx.execute("DELETE FROM project WHERE id = ?", (left,))
+    for source_id, successor in successors.items():
+        if not any(
+            value(tx, f"SELECT 1 FROM {table} WHERE project_id = ?", (source_id,)) for table in ("revision", "fact")
+        ):
+            tx.execute("UPDATE import_run SET project_id = ? WHERE project_id = ?", (successor, source_id))
+            tx.execute("DELETE FROM project WHERE id = ?", (source_id,))
 
 
 def _move_revisions(tx: Tx, targets: dict[int, int]) -> None:
@@ -87,7 +89,7 @@ def _move_revisions(tx: Tx, targets: dict[int, int]) -> None:
 
 
 def _move_revision(tx: Tx, row_id: int, number: int) -> None:
-    # Unlike in a join of projects, other turns of its thread may stay behind.
+    # Unlike in a merge of projects, other turns of the thread may stay behind.
     dialogue_windows.remove_turn(tx, row_id)
     full_text.remove(tx, row_id)
     near_duplicates.remove(tx, row_id)
@@ -106,7 +108,7 @@ def _set_project(tx: Tx, row_id: int, number: int) -> None:
 
 
 def rewrite_vectors(tx: Tx, row_ids: Sequence[int]) -> None:
-    """Store the vectors of these revisions under new ids: indexes in memory read project and state only once."""
+    """Store these revisions' vectors under new ids, since in-memory indexes read project and state only once."""
     for start in range(0, len(row_ids), vector_store.SEGMENT_VECTORS):
         groups: dict[tuple[int, int], dict[int, list[Any]]] = defaultdict(lambda: defaultdict(list))
         rows: Any = tx.execute(

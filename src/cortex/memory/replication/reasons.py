@@ -1,4 +1,4 @@
-"""The reasons of votes. The votes log holds only their digests, so nodes fetch the texts from each other."""
+"""Replication of vote reasons. The votes log holds only their digests, so nodes fetch the texts from each other."""
 
 import re
 import threading
@@ -12,7 +12,7 @@ from cortex.ledger.exchange.messages import REASONS_MAX, WireReason
 from cortex.memory import change_versions
 from cortex.votes import events
 
-# How many reasons that a peer did not have are asked for again, and how many of them in one message.
+# The number of unanswered requests for reasons that are retried, in total and per message.
 RETRIED_MAX = 10_000
 RETRIED_AT_ONCE = 50
 
@@ -26,7 +26,7 @@ _MISSING = (
 
 
 class MissingReasons:
-    """Which reasons to ask one peer for. Reads each vote once; reasons that nobody has do not block the others."""
+    """The queue of reasons to request from one peer. Reasons that no node has do not block the others."""
 
     def __init__(self) -> None:
         self._scanned = 0
@@ -34,7 +34,7 @@ class MissingReasons:
         self._lock = threading.Lock()
 
     def next_ids(self, tx: Tx) -> list[str]:
-        """The event ids for the next message."""
+        """Return the event ids to request in the next message."""
         with self._lock:
             ids: list[str] = []
             while self._asked and len(ids) < RETRIED_AT_ONCE:
@@ -54,15 +54,15 @@ def _find_missing(tx: Tx, event_id: str) -> Any:
 
 
 def read_reasons(tx: Tx, event_ids: Iterable[str]) -> dict[str, WireReason]:
-    """Those of the reasons that this file holds."""
+    """Return the requested reasons that this database has."""
     query = "SELECT reason, lower(hex(salt)) FROM vote_reason WHERE event_id = ?"
     return {event_id: WireReason._make(row) for event_id in event_ids for row in tx.execute(query, (event_id,))}
 
 
-def take_reasons(tx: Tx, given: Mapping[str, WireReason]) -> int:
-    """Store the reasons that are missing here and match their digests in the votes log. Returns how many."""
+def take_reasons(tx: Tx, reasons: Mapping[str, WireReason]) -> int:
+    """Store the missing reasons that match their digests in the votes log, and return how many were stored."""
     taken = 0
-    for event_id, (reason, salt) in given.items():
+    for event_id, (reason, salt) in reasons.items():
         missing = _find_missing(tx, event_id)
         if missing is None or not _SALT.fullmatch(salt) or len(reason.encode()) > limits.REASON_BYTES_MAX:
             continue

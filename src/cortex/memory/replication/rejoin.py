@@ -1,4 +1,4 @@
-"""Giving up this file's version of a forked log without losing the changes in it."""
+"""Recovery from a fork: this database's version of the log is dropped, and its changes are recorded again."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -17,15 +17,15 @@ _COLUMNS = "idx, kind, subject, project, rev, parent, digest, actor, ts"
 
 
 def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor: str) -> int:
-    """Cut a log back to its first `common` entries and record the others again under a new origin.
+    """Cut a log back to its first `common` entries, record the rest under a new origin, and return their number.
 
-    They keep their ids, digests, authors and times, so votes on them and their order stay. Returns their number.
+    The copies keep their ids, digests, authors and times, which preserves their votes and order.
     """
     forked = chain.find_log(tx, origin)
     if forked is None or forked.size <= common:
-        raise Conflict(f"{origin} has changed meanwhile", "run `cortex cluster rejoin` again")
+        raise Conflict(f"{origin} has changed in the meantime", "run `cortex cluster rejoin` again")
     common = integer(tx, "SELECT batch FROM transactions WHERE log = ? AND idx = ?", (forked.id, common))
-    # The forked log, or one that names its dropped end as its predecessor, may be the active one.
+    # The active log may be the forked one, or a successor that refers to the dropped entries.
     own = checkpoint_signing.begin_origin(tx, chain.active_log(tx), key, at=at, actor=actor)
     copy = _record_again(tx, forked.id, common, chain.new_origin(chain.node_name(own.origin)), key, actor)
     _copy_api_keys(tx, forked, max(common, 1), copy, key, 1)
@@ -42,7 +42,7 @@ def rejoin_log(tx: Tx, origin: str, common: int, key: NodeKey, *, at: str, actor
 
 
 def copy_tails(tx: Tx, cuts: dict[str, int], log: chain.LogAppender, key: NodeKey, *, at: str) -> None:
-    """Record the entries of each origin from its cut on again in `log`, dated from `at` on. Cut the logs afterwards."""
+    """Copy each origin's entries after its cut into `log`, dated from `at` on. The caller then truncates the logs."""
     new_revs: dict[str, str] = {}
     for origin, cut in cuts.items():
         state = chain.find_log(tx, origin)
@@ -63,7 +63,7 @@ def _read_chunks(tx: Tx, log: int, start: int) -> Iterator[list[Any]]:
 
 
 def _record_again(tx: Tx, forked: int, common: int, origin: str, key: NodeKey, actor: str) -> int:
-    """Copy the end of a log into a new, sealed one and point the rows at the copies. Returns the new log's id."""
+    """Copy the end of a log into a new, sealed log and point the rows at the copies. Return the new log's id."""
     since = str(value(tx, "SELECT ts FROM transactions WHERE log = ? AND idx = ?", (forked, common)))
     log = chain.LogAppender(chain.create_log(tx, origin, key.vkey(origin), at=since, active=False))
     log.begin(since, actor)
@@ -74,7 +74,7 @@ def _record_again(tx: Tx, forked: int, common: int, origin: str, key: NodeKey, a
         for row in rows:
             _copy_entry(tx, log, row, new_revs)
         log.flush(tx)
-    # Retractions in other logs name the revisions by their former names.
+    # Retractions in other logs still refer to the old revision ids, so copy them too.
     retractions: Any = tx.execute(
         f"SELECT {_COLUMNS} FROM transactions WHERE kind = 'retract' AND log <> ? ORDER BY ts", (forked,)
     )
@@ -96,20 +96,23 @@ def _copy_entry(tx: Tx, log: chain.LogAppender, row: tuple[Any, ...], new_revs: 
     _, kind, subject, project, rev, parent, digest, actor, ts = row
     parent = new_revs.get(parent, parent)
     log.begin(ts, actor)
-    placed = log.add(kind, subject=subject, project=project, digest=digest, parent=parent, versioned=rev is not None)
+    position = log.add(kind, subject=subject, project=project, digest=digest, parent=parent, versioned=rev is not None)
     log.end()
-    if placed.rev is not None:
-        new_revs[rev] = placed.rev
+    if position.rev is not None:
+        new_revs[rev] = position.rev
         tx.execute(
             "UPDATE revision SET rev = ?, parent = ?, log = ?, idx = ?, recorded_at = ? WHERE rev = ?",
-            (placed.rev, parent, placed.log, placed.idx, placed.ts, rev),
+            (position.rev, parent, position.log, position.idx, position.ts, rev),
         )
     elif kind == "import":
-        tx.execute("UPDATE import_run SET log = ?, idx = ? WHERE id = ?", (placed.log, placed.idx, subject))
+        tx.execute("UPDATE import_run SET log = ?, idx = ? WHERE id = ?", (position.log, position.idx, subject))
 
 
 def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
-    """The only place where entries leave a ledger; the trigger against that is restored in the same transaction."""
+    """Cut a log back to `size` entries.
+
+    This is the only code that deletes ledger entries. The guard trigger is restored in the same transaction.
+    """
     trigger = str(value(tx, "SELECT sql FROM sqlite_schema WHERE name = 'transactions_stay'"))
     tx.execute("DROP TRIGGER transactions_stay")
     tx.execute("DELETE FROM transactions WHERE log = ? AND idx >= ?", (state.id, size))
@@ -122,7 +125,7 @@ def truncate_log(tx: Tx, state: chain.LogState, size: int) -> None:
     last: Any = tx.execute("SELECT hash, ts FROM transactions WHERE log = ? AND idx = ?", (state.id, size - 1))
     [(head, ts)] = last
     same_time = integer(tx, "SELECT count(*) FROM transactions WHERE log = ? AND ts = ?", (state.id, ts))
-    # The clock counts from 0 within a microsecond, but from 1 in a log's first.
+    # The logical clock starts at 0 in each microsecond, except in a log's first, where it starts at 1.
     clock = same_time if same_time == size else same_time - 1
     read_node = chain.open_log(tx, state.id).read_node
     peaks = [read_node(level, (size >> level) - 1) for level in reversed(range(size.bit_length())) if size >> level & 1]

@@ -1,4 +1,4 @@
-"""The merge rule: what a fact is, given its ledger entries in any order. Writes nothing; verification uses it too."""
+"""The merge rule, which derives a fact from its ledger entries in any order. It is read-only and also verifies."""
 
 import heapq
 from bisect import bisect_right
@@ -36,13 +36,13 @@ _RENAMES = _ENTRIES.format("", "t.kind = 'rename'")
 
 
 def read_entries(tx: Tx, fact_id: str) -> list[MergeEntry]:
-    """All entries of a fact, earliest first. `rev` and `parent` are empty where an entry has none."""
+    """Return all entries of a fact, earliest first. A missing `rev` or `parent` is an empty string."""
     rows: Any = tx.execute(_OF_FACT, (fact_id,))
     return sorted(map(MergeEntry._make, rows))
 
 
 def order_revisions(entries: Sequence[MergeEntry]) -> list[MergeEntry]:
-    """The entries that recorded revisions: each after its parent, otherwise by clock. The last is the newest."""
+    """Order the entries that recorded revisions, oldest first: each after its parent, and otherwise by clock."""
     unplaced = {entry.rev: entry for entry in entries if entry.rev}
     children: dict[str, list[str]] = defaultdict(list)
     ready: list[str] = []
@@ -54,14 +54,14 @@ def order_revisions(entries: Sequence[MergeEntry]) -> list[MergeEntry]:
         ordered.append(unplaced.pop(heapq.heappop(ready)))
         for child in children.pop(ordered[-1].rev, ()):
             heapq.heappush(ready, child)
-    # Revisions that name each other as parents can only be forged, but they too need one order everywhere.
+    # A cycle of parents can only be forged, but it still needs the same order on every node.
     return [unplaced[rev] for rev in sorted(unplaced)] + ordered
 
 
 def derive_revisions(entries: Sequence[MergeEntry]) -> dict[str, tuple[int, str | None, int | None, int | None]]:
-    """The columns number, retired_at, retired_log and retired_idx of each revision, by its `rev`.
+    """Map each `rev` to its columns number, retired_at, retired_log and retired_idx.
 
-    A revision ends with the earliest of all later revisions and the retractions that name it.
+    A revision is retired by the earliest entry among its retractions and all later revisions.
     """
     retractions: dict[str, list[MergeEntry]] = defaultdict(list)
     for entry in entries:
@@ -77,12 +77,12 @@ def derive_revisions(entries: Sequence[MergeEntry]) -> dict[str, tuple[int, str 
 
 
 def derive_erased_at(entries: Sequence[MergeEntry]) -> str | None:
-    """When the fact was forgotten: the earliest erasure counts."""
+    """Return the time of the fact's earliest erasure, or None."""
     return min((entry.ts for entry in entries if entry.kind == "erase"), default=None)
 
 
 class Renames:
-    """All renames of projects in the file."""
+    """All project renames in the ledger."""
 
     def __init__(self, tx: Tx) -> None:
         self._by_old_name: dict[str, list[MergeEntry]] = {}
@@ -91,7 +91,7 @@ class Renames:
             self._by_old_name.setdefault(entry.subject, []).append(entry)
 
     def derive_project(self, entries: Sequence[MergeEntry]) -> str:
-        """A fact's project: the name in its first entry, followed through every later rename."""
+        """Return a fact's project: the name in its first entry, followed through every later rename."""
         at = min([entry for entry in entries if entry.rev] or entries)
         while True:
             renames = self._by_old_name.get(at.project, [])
@@ -101,7 +101,7 @@ class Renames:
             at = renames[following]
 
     def find_reachable(self, names: set[str]) -> set[str]:
-        """These names and all that renames lead to from them."""
+        """Return these names and every name that a chain of renames leads to from them."""
         reached: set[str] = set()
         while names:
             reached |= names
@@ -110,7 +110,7 @@ class Renames:
 
 
 def find_deviation(tx: Tx, renames: Renames, fact_id: str) -> str | None:
-    """In what a fact's rows differ from what the rule derives; None if they agree."""
+    """Describe how a fact's rows differ from what the rule derives, or return None if they agree."""
     entries = read_entries(tx, fact_id)
     erased_at, project = derive_erased_at(entries), renames.derive_project(entries)
     rows: list[Any] = tx.execute(
@@ -119,9 +119,9 @@ def find_deviation(tx: Tx, renames: Renames, fact_id: str) -> str | None:
         (fact_id,),
     ).fetchall()
     if erased_at is not None and (not rows or rows[0][0] != erased_at):
-        return f"it was erased at {erased_at}, which its row does not say"
+        return f"the ledger erased it at {erased_at}, but its row does not match"
     if rows and rows[0][1] != project:
-        return f"its project is {rows[0][1]}, the entries say {project}"
+        return f"its project is {rows[0][1]}, but the ledger entries give {project}"
     wanted = derive_revisions(entries)
     wrong = [row[3] for row in rows if row[2] is not None and (row[0] is not None or row[3:] != wanted.get(row[2]))]
-    return f"the number or end of revision {wrong[0]} is not what the entries give" if wrong else None
+    return f"the number or retirement of revision {wrong[0]} does not match the ledger entries" if wrong else None

@@ -1,4 +1,4 @@
-"""Making the rows of facts, and all that is derived from them, agree with the merge rule."""
+"""Settling of facts: their rows and derived data are updated to agree with the merge rule."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -11,17 +11,17 @@ from cortex.memory.search import dialogue_windows
 
 
 def settle_facts(tx: Tx, fact_ids: Iterable[str], renames: rule.Renames) -> None:
-    """Derive order, ends, project and conflicts of each fact from its entries."""
+    """Derive each fact's revision order, retirements, project and conflicts from its entries."""
     changed: set[str] = set()
     moves: dict[str, str] = {}
     for fact_id in sorted(fact_ids):
-        held: Any = tx.execute(
+        fact_row: Any = tx.execute(
             "SELECT p.name, f.erased_at FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?",
             (fact_id,),
         ).fetchone()
-        if held is None:
+        if fact_row is None:
             continue  # a retraction that arrived before its fact
-        project, erased_at = held
+        project, erased_at = fact_row
         entries = rule.read_entries(tx, fact_id)
         if erased_at is not None:
             _settle_tombstone(tx, fact_id, entries)
@@ -36,7 +36,7 @@ def settle_facts(tx: Tx, fact_ids: Iterable[str], renames: rule.Renames) -> None
 
 
 def settle_own_entries(tx: Tx, log: int, start: int) -> None:
-    """Apply the rule after local changes to a merged file: by another node's clock they may not be the newest."""
+    """Apply the merge rule to local changes, which may be older than changes from a node with a faster clock."""
     rows: list[Any] = tx.execute(
         "SELECT kind, subject, ts FROM transactions WHERE log = ? AND idx >= ? ORDER BY idx", (log, start)
     ).fetchall()
@@ -59,9 +59,9 @@ def _settle_revisions(tx: Tx, fact_id: str, entries: list[rule.MergeEntry]) -> N
     rows: list[Any] = tx.execute(
         "SELECT id, rev, number, retired_at, retired_log, retired_idx FROM revision WHERE fact_id = ?", (fact_id,)
     ).fetchall()
-    # A row that no entry recorded is left for `ledger verify` to report.
+    # A row without a ledger entry is left for `ledger verify` to report.
     changed = [row for row in rows if row[2:] != wanted.get(row[1], row[2:])]
-    # Numbers are unique within a fact, so rows give theirs up before any takes a new one.
+    # Revision numbers are unique within a fact, so free the old numbers before assigning new ones.
     renumbered = [(row_id,) for row_id, rev, number, *_ in changed if number != wanted[rev][0]]
     tx.executemany("UPDATE revision SET number = -id WHERE id = ?", renumbered)
     for row_id, rev, _, retired_at, *_ in changed:
@@ -76,7 +76,7 @@ def _settle_revisions(tx: Tx, fact_id: str, entries: list[rule.MergeEntry]) -> N
 
 
 def _revive_revision(tx: Tx, row_id: int) -> None:
-    """Believe a revision again: its parent arrived late, from a clock far ahead, and moved it to the end."""
+    """Make a revision current again. This happens if its parent arrives late, from a clock that is far ahead."""
     placement.rewrite_vectors(tx, [row_id])
     dialogue_windows.add_turn(tx, row_id)
     derived_data.queue_revision(tx, row_id)

@@ -1,4 +1,4 @@
-"""Validating a peer's ranges before any is written. Needs no database, so it runs outside the writer's thread."""
+"""Validation of a peer's ranges before any is written. It needs no database and runs outside the writer thread."""
 
 import re
 from collections.abc import Sequence
@@ -30,10 +30,10 @@ _decode_meta = msgspec.json.Decoder(dict[str, Any]).decode
 
 
 def check_ranges(ranges: Sequence[LogRange]) -> tuple[list[CheckedRange], dict[str, str]]:
-    """The valid ranges, and the origins of the others with the cause. Raises TooLarge for too many entries."""
+    """Return the valid ranges, and the error of each rejected origin. Raises TooLarge for too many entries."""
     count = sum(len(sent.leaves) for sent in ranges)
     if count > ENTRIES_MAX:
-        raise TooLarge(f"the message has {count} entries", f"at most {ENTRIES_MAX} are accepted")
+        raise TooLarge(f"too many entries in the message: {count}", f"at most {ENTRIES_MAX} are accepted")
     valid, refused = [], {}
     for sent in ranges:
         try:
@@ -75,9 +75,9 @@ def _check_text(text: WireText, leaf: WireLeaf) -> None:
     digest = encoding.fact_digest(bytes.fromhex(text.salt), text[:-1])
     require(digest.hex() == leaf.digest, "the text does not match its digest")
     require(0 < len(text.content.encode()) <= limits.CONTENT_BYTES_MAX, "the content is empty or too long")
-    for name, most in _LINE_CHARS_MAX.items():
+    for name, chars_max in _LINE_CHARS_MAX.items():
         if (line := getattr(text, name)) is not None:
-            require(0 < len(line) <= most, f"the {name} is empty or too long")
+            require(0 < len(line) <= chars_max, f"the {name} is empty or too long")
             encoding.check_text(name, line)
     require(text.confidence in get_args(Confidence), "the confidence is unknown")
     require(text.seq is None or 0 <= text.seq <= limits.SEQ_MAX, "seq is out of range")

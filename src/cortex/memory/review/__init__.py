@@ -1,1 +1,1 @@
-"""Finding the facts that wait for review, and remembering the decisions about them."""
+"""The review queue: facts that need a person's decision, and the record of those decisions."""

@@ -1,4 +1,4 @@
-"""A case is something that waits for a decision, before its facts are read in full."""
+"""Review cases: the items that need a decision, before their facts are read in full."""
 
 import hashlib
 from typing import Literal, NamedTuple, get_args
@@ -12,10 +12,10 @@ KINDS: tuple[ReviewKind, ...] = get_args(ReviewKind)
 
 
 class ReviewCase(NamedTuple):
-    """`subject` is the fact by which the case is found again. Its marks are in `file`, under `topic`.
+    """A case in the queue. `subject` is the fact that identifies it, and its marks are in `file` under `topic`.
 
-    An update has the newer fact last in `rows`. `version` has what must not change between showing and deciding.
-    `base` is the revision before an agent's change.
+    For an update, the newer fact is last in `rows`. `version` holds the values that must not change between listing and
+    deciding. `base` is the revision before an agent's change.
     """
 
     kind: ReviewKind
@@ -29,15 +29,15 @@ class ReviewCase(NamedTuple):
 
     @property
     def check(self) -> str:
-        """Six digits that change with the case's facts."""
+        """A six-digit checksum that changes when the case's facts change."""
         return hashlib.sha256(repr((self.kind, self.topic, self.version)).encode()).hexdigest()[:6]
 
     @property
     def id(self) -> str:
-        """The id of its item."""
+        """The id of the review item."""
         return f"{self.kind}-{self.subject[-ENDING_DIGITS:]}-{self.check}"
 
 
 def make_case(kind: ReviewKind, row: FactRow, why: str, base: int = 0) -> ReviewCase:
-    """A case about one fact."""
+    """Create a case about a single fact."""
     return ReviewCase(kind, row.file, row.id, (row,), why, (row.salt, row.valid_until), base=base)

@@ -39,19 +39,19 @@ _EARLIER_STATE = (
 
 
 class TopicMark(NamedTuple):
-    """The value of a mark, and who set it."""
+    """The value of a mark, and the agent that set it."""
 
     state: int
     actor: str
 
 
 def name_subject(kind: str, fact_id: str, topic: str = "") -> str:
-    """The subject of a mark. Without a topic, the prefix of all of a fact's marks of this kind."""
+    """Return a mark's ledger subject. Without a topic, return the prefix of all the fact's marks of this kind."""
     return dashed(f"{kind}{fact_id[-ENDING_DIGITS:]}{topic[-ENDING_DIGITS:]}")
 
 
 def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str, TopicMark]]:
-    """The marks of one kind that these facts have, by fact and topic."""
+    """Return the marks of one kind that these facts have, by fact and topic."""
     by_fact: dict[str, dict[str, TopicMark]] = defaultdict(dict)
     if value(tx, f"SELECT 1 FROM transactions AS m WHERE {is_of_kind_sql(kind)} LIMIT 1") is None:
         return by_fact
@@ -65,23 +65,23 @@ def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str
 
 
 def read_state(digest: object) -> int:
-    """The value in a mark's digest."""
+    """Return the value encoded in a mark's digest."""
     return int.from_bytes(digest[_STATE]) if isinstance(digest, bytes) else 0
 
 
 def write_topic(tx: Tx, log: "LogAppender", kind: str, fact: tuple[str, str], topic: str, state: int) -> None:
-    """Set a mark of a fact, which is given as its id and project. 0 removes the mark."""
+    """Set a mark of a fact, which is passed as (id, project). 0 removes the mark."""
     marks.write_subject(tx, log, name_subject(kind, fact[0], topic), *fact, state)
 
 
 def read_earlier_state(tx: Tx, fact_id: str, topic: str, step_name: str) -> int:
-    """The value that a decision's mark had before the step that set it."""
+    """Return the value that a decision's mark had before the step that set it."""
     subjects = {"mark": name_subject(DECISION, fact_id, topic), "step": dashed(UNDO_STEP + step_name)}
     return read_state(value(tx, _EARLIER_STATE, subjects))
 
 
 def is_dismissed_sql(earlier: str, later: str) -> str:
-    """SQL: whether a person decided that both facts of a link hold. The arguments are expressions for their ids."""
+    """Return SQL that tests whether a person dismissed the link between two facts, given as SQL id expressions."""
     parts = (f"substr({later}, {start}, 4)" for start in (25, 29, 33))
     subject = " || '-' || ".join((f"'{DECISION}'", *parts, f"substr({earlier}, 25)"))
     latest = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = {subject} AND {marks.COUNTS}"

@@ -1,4 +1,4 @@
-"""The marks of facts as an export carries them."""
+"""Export of pins and review decisions in the `meta` of facts."""
 
 from msgspec import structs
 
@@ -11,12 +11,12 @@ from cortex.memory.model import Fact
 
 
 def read_all_decisions(tx: Tx) -> dict[str, FactDecisions]:
-    """The decisions that count in a file, by the ending of the fact's id."""
+    """Return the decisions made by vouched agents, keyed by the ending of the fact's id."""
     return carried_decisions.read_decisions(tx, marks.COUNTS)
 
 
 def mark_for_export(fact: Fact, decisions: dict[str, FactDecisions]) -> Fact:
-    """The revision with its pin and its review decisions in `meta`."""
+    """Return the revision with its pin and review decisions added to `meta`."""
     fact = pins.mark_for_export(fact)
     decided = decisions.get(fact.id[-ENDING_DIGITS:]) if fact.retired_at is None else None
     if decided is None and REVIEW_EXPORT_KEY not in (fact.meta or ()):

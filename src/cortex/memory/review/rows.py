@@ -1,4 +1,4 @@
-"""Reading the little that the queue needs to know about many facts."""
+"""Lightweight reads of the fact fields that the review queue needs."""
 
 import heapq
 from collections.abc import Iterable, Sequence
@@ -17,7 +17,7 @@ from cortex.memory.review.decisions import TopicMark
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import WORDINGS_MAX, Source
 
-# How many revisions of each file the queue examines at once. This keeps its cost the same in a memory of any size.
+# The number of revisions per database that the queue examines at once, which keeps its cost independent of size.
 REVIEW_REVISIONS_MAX = 1_500
 DISPUTED_MAX = 1_000
 _TEXT_CHARS = 400
@@ -52,9 +52,9 @@ _GROUP_SIZES = (
 
 
 class FactRow(NamedTuple):
-    """The current revision of a fact. `file` is the position of its source.
+    """The current revision of a fact. `file` is the index of its database in the sources.
 
-    `is_generated` is true of dialogue turns, sections of documents, episodes and patterns.
+    `is_generated` is true for dialogue turns, document sections, episodes and patterns.
     """
 
     file: int
@@ -85,16 +85,16 @@ class FactRow(NamedTuple):
 
     @property
     def order(self) -> tuple[str, int]:
-        """The sort key of "later"."""
+        """The key that sorts facts from earlier to later."""
         return self.valid_from, self.row_id
 
     def has_tag(self, tag: str) -> bool:
-        """Whether it has a tag that needs no escaping in JSON."""
+        """Check whether the fact has a tag. The tag must not need escaping in JSON."""
         return f'"{tag}"' in self.tags
 
 
 class RowReader:
-    """Reads rows and their decisions from the files of one snapshot, each at most once."""
+    """A caching reader of rows and their decisions, on one snapshot of each database."""
 
     def __init__(self, sources: Sequence[Source], now: str) -> None:
         self.sources, self.now = sources, now
@@ -103,7 +103,7 @@ class RowReader:
         self._groups: dict[tuple[int, str], list[str]] = {}
 
     def read_window(self, file: int, before: str | None, size: int) -> tuple[list[FactRow], str | None]:
-        """The facts among a file's newest revisions, and the revision at which older ones go on."""
+        """Return the facts among a database's newest revisions, and the cursor for older ones."""
         tx, filters = self.sources[file]
         past = 1 << 62 if before is None else value(tx, "SELECT id FROM revision WHERE rev = ?", (before,))
         if past is None:
@@ -120,7 +120,7 @@ class RowReader:
         return self._read(file, _BY_ROW, row_ids[:size]), None if last is None else str(last)
 
     def read_objected(self) -> list[FactRow]:
-        """The facts, of any age, that somebody has voted against."""
+        """Return the facts of any age that have votes against them."""
         rows: list[FactRow] = []
         for file, (tx, _) in enumerate(self.sources):
             fact_ids = [str(fact_id) for (fact_id,) in tx.execute(_OBJECTED)]
@@ -128,7 +128,7 @@ class RowReader:
         return rows
 
     def load(self, fact_ids: Iterable[str]) -> None:
-        """Read these facts in one query for each file."""
+        """Load these facts, with one query per database."""
         missing = {fact_id for fact_id in fact_ids if fact_id not in self._rows}
         for file in range(len(self.sources)):
             if missing:
@@ -136,47 +136,47 @@ class RowReader:
         self._rows |= dict.fromkeys(missing)
 
     def get(self, fact_id: str) -> FactRow | None:
-        """A fact that is neither retracted nor out of reach."""
+        """Return a fact, or None if it is retracted or inaccessible."""
         if fact_id not in self._rows:
             self.load([fact_id])
         return self._rows[fact_id]
 
     def list_projects(self) -> set[str]:
-        """The projects of the facts that were read so far."""
+        """Return the projects of the facts that were read so far."""
         return {row.project for row in self._rows.values() if row}
 
     def list_members(self, file: int, group: str) -> list[str]:
-        """The ids of all wordings of a statement, the latest first."""
+        """Return the ids of all wordings of a statement, latest first."""
         if (file, group) not in self._groups:
             self._groups[file, group] = [str(one) for (one,) in self.sources[file].tx.execute(_GROUP, (group,))]
             self.load(self._groups[file, group])
         return self._groups[file, group]
 
     def list_group(self, file: int, group: str) -> list[FactRow]:
-        """The wordings of a statement that hold, the latest first."""
+        """Return the currently valid wordings of a statement, latest first."""
         return [row for one in self.list_members(file, group) if (row := self._rows[one]) and row.holds]
 
     def read_decided(self, file: int, fact_id: str) -> dict[str, TopicMark]:
-        """The decisions that a file has about a fact, by topic."""
+        """Return a database's decisions about a fact, by topic."""
         if (file, fact_id) not in self._decided:
             self._load_decided(file, [fact_id])
         return self._decided[file, fact_id]
 
     def is_reviewed(self, row: FactRow) -> bool:
-        """Whether a person has looked at a fact as it is now."""
+        """Check whether a person has reviewed the fact in its current state."""
         mark = self.read_decided(row.file, row.id).get(decisions.REVIEWED)
         return mark is not None and mark.state == decisions.stamp_revision(row.salt, row.valid_until)
 
     def _read(self, file: int, source: str, wanted: Sequence[int | str], limit: int = -1) -> list[FactRow]:
         tx, filters = self.sources[file]
-        narrow, given = filters.condition()
+        narrow, params = filters.condition()
         not_false, _ = lookup.Filters(projects=None, hide_false=True).condition()
         valid, bindings = TimeView(self.now).condition()
         records: Any = tx.execute(
             f"SELECT {file:d}, {valid} AND {not_false}, {_COLUMNS} FROM {source}"
             " CROSS JOIN project AS p ON p.id = r.project_id"
             f" WHERE r.retired_at IS NULL AND {narrow} LIMIT {limit:d}",
-            {**given, **bindings, "wanted": msgspec.json.encode(wanted).decode()},
+            {**params, **bindings, "wanted": msgspec.json.encode(wanted).decode()},
         )
         rows = [*map(FactRow._make, records)]
         self._rows |= {row.id: row for row in rows}
@@ -199,6 +199,6 @@ def _shorten_window(tx: Tx, row_ids: list[int], size: int) -> int:
 
 
 def select_latest_revisions(tx: Tx, fact_id: str, limit: int) -> list[Any]:
-    """Number, author, fingerprint, salt and end of a fact's latest revisions, the latest first."""
+    """Return the number, author, fingerprint, salt and end of a fact's latest revisions, latest first."""
     query = "SELECT number, actor, fingerprint, salt, valid_until FROM revision WHERE fact_id = ? ORDER BY number DESC"
     return tx.execute(f"{query} LIMIT ?", (fact_id, limit)).fetchall()

@@ -1,6 +1,7 @@
-"""The steps that each decision took, so that any process can undo it.
+"""The log of the steps of each decision, which lets any process undo it.
 
-Each step is a mark in the file of its fact. Its subject has the decision's time, the item's number and the step's.
+Each step is a mark in its fact's database. The mark's subject encodes the decision's time and the numbers of the item
+and step.
 """
 
 from collections.abc import Iterator
@@ -41,7 +42,7 @@ class StepKind(IntEnum):
 
 
 class ReviewStep(NamedTuple):
-    """One change to one fact. `name` begins with the name of its decision."""
+    """One change to one fact. `name` starts with the name of its decision."""
 
     name: str
     kind: StepKind
@@ -57,20 +58,20 @@ def write_step(tx: Tx, log: "LogAppender", step: ReviewStep, *, is_undone: bool 
 
 
 def read_steps(tx: Tx, reach: ProjectAccess, name: str = "", actor: str | None = None) -> Iterator[ReviewStep]:
-    """The steps that begin with `name` and were not undone, the latest first."""
+    """Yield the steps whose name starts with `name` and that were not undone, latest first."""
     rows: Any = tx.execute(_STEPS, (dashed(UNDO_STEP + name),))
     for subject, digest, by, marked_in in rows:
         kind, argument = divmod(read_state(digest), 1 << _ARGUMENT_BITS)
         if kind not in list(StepKind) or actor not in (None, by):
             continue
         fact_id = marks.read_fact_id(digest)
-        # The private file also has the marks of links to shared facts.
+        # The private database also holds marks for links to shared facts, which have no row there.
         project = value(tx, _PROJECT, (fact_id,)) or marked_in
         if isinstance(project, str) and reach.includes(project):
             yield ReviewStep(plain(subject)[len(UNDO_STEP) :], StepKind(kind), fact_id, project, argument)
 
 
 def read_last_time_ms(tx: Tx) -> int:
-    """The time of the latest decision; 0 without one."""
+    """Return the time of the latest decision, or 0 if there is none."""
     last = value(tx, f"SELECT max(m.subject) FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}")
     return int(plain(last)[len(UNDO_STEP) :][:TIME_DIGITS], 16) if isinstance(last, str) else 0

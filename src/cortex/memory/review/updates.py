@@ -13,10 +13,10 @@ from cortex.memory.review.rows import FactRow, RowReader
 from cortex.memory.updates.reading import BRIEFING_SCORE_MIN, CHAIN_STEPS_MAX, REPLACED_SCORE, STATUS
 from cortex.settings.project_detection import USER
 
-# How many wordings one decision ends. The others come up next.
+# The number of wordings that one decision ends. The rest appear in the next listing.
 CASE_FACTS_MAX = 20
 
-# Only the links that briefings follow: nearly all of the weaker ones are false.
+# Only links that are strong enough for briefings are listed, because nearly all weaker ones are false.
 _LINKS = (
     "SELECT l.score, l.earlier, l.later FROM json_each(?) AS j CROSS JOIN fact_link AS l ON l.later = j.value"
     f" WHERE NOT l.repeats AND l.score >= {BRIEFING_SCORE_MIN}"
@@ -24,7 +24,7 @@ _LINKS = (
 
 
 def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
-    """A case for each undecided link to one of these facts, the likeliest first."""
+    """Yield a case for each undecided link to one of these facts, the most likely first."""
     # Links belong to the first wording of a statement, which may have been retracted as a duplicate.
     groups = {(row.file, row.group) for row in rows if row.group}
     wordings = (one for group in groups for one in reader.list_members(*group))
@@ -37,40 +37,40 @@ def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewC
         newer = _find_current(reader, later)
         if newer is None or newer.trait == STATUS or newer.type == "episode":
             continue
-        older = [row for row in list_wordings(reader, earlier) if _may_replace(newer, row)][:CASE_FACTS_MAX]
+        older = [row for row in list_wordings(reader, earlier) if _can_replace(newer, row)][:CASE_FACTS_MAX]
         first = reader.get(earlier)
         if not older and first is not None and first.successor is not None and first.id != newer.id and not first.holds:
-            older = [first]  # another item has settled it; see `is_settled`
+            older = [first]  # another item has already replaced it; see `is_settled`
         dismissed = {*reader.read_decided(file, later), *reader.read_decided(file, newer.id)}
         if older and dismissed.isdisjoint(one[-ENDING_DIGITS:] for one in (earlier, *(row.id for row in older))):
             why = "Another wording of the older fact was replaced." if score >= REPLACED_SCORE else ""
-            # The linked facts themselves, since another decision on the same page may replace either of them.
+            # Use the linked facts themselves, since another decision on the same page may replace either of them.
             version = (first or older[0]).salt, (reader.get(later) or newer).salt
             yield ReviewCase("update", file, later, (*older, newer), why, version, earlier[-ENDING_DIGITS:])
 
 
 def is_settled(case: ReviewCase) -> bool:
-    """Whether the older fact of an update has been replaced. It is not listed, but a page may still show it."""
+    """Check whether an update's older fact is already replaced. Such a case is unlisted but may be on an open page."""
     return case.kind == "update" and not case.rows[0].holds
 
 
 def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewCase]:
-    """A case for each statement with several wordings, unless a person chose to keep them all."""
+    """Yield a case for each statement with several wordings, unless a person chose to keep them all."""
     for file, group in dict.fromkeys((row.file, row.group) for row in rows if row.group and row.holds):
         members = [row for row in reader.list_group(file, group) if not row.is_generated and row.trait != STATUS]
-        # Across projects, a wording may be the only one that its project has.
-        own = [row.project for row in members if row.project != USER][:1]
-        members = [row for row in members if row.project in (USER, *own)]
+        # Stay within one project, because a wording may be the only one that its project has.
+        first_project = [row.project for row in members if row.project != USER][:1]
+        members = [row for row in members if row.project in (USER, *first_project)]
         undecided = {row.id for row in members if KEPT_REPEAT not in reader.read_decided(file, row.id)}
         if len(members) < 2 or not undecided:
             continue
-        kept = max(members, key=lambda row: _weigh_wording(reader, row))
+        best = max(members, key=lambda row: _weigh_wording(reader, row))
         # Retracting the value of a key would bring back the key's previous value.
-        repeats = [row for row in members if row is not kept and row.key is None]
-        facts = (kept, *sorted(repeats, key=lambda row: row.id not in undecided)[: CASE_FACTS_MAX - 1])
+        repeats = [row for row in members if row is not best and row.key is None]
+        facts = (best, *sorted(repeats, key=lambda row: row.id not in undecided)[: CASE_FACTS_MAX - 1])
         if repeats and any(row.id in undecided for row in facts):
             version = [(row.id, row.salt) for row in facts]
-            yield ReviewCase("duplicates", file, kept.id, facts, "", version, KEPT_REPEAT)
+            yield ReviewCase("duplicates", file, best.id, facts, "", version, KEPT_REPEAT)
 
 
 def _weigh_wording(reader: RowReader, row: FactRow) -> tuple[object, ...]:
@@ -78,15 +78,15 @@ def _weigh_wording(reader: RowReader, row: FactRow) -> tuple[object, ...]:
     return row.project == USER, score, row.is_pinned, row.key is not None, row.is_anchored, row.order
 
 
-def _may_replace(newer: FactRow, older: FactRow) -> bool:
-    """An episode is history, so nothing replaces it."""
+def _can_replace(newer: FactRow, older: FactRow) -> bool:
+    """Check whether one fact may replace another. An episode is history and is never replaced."""
     is_same = older.id == newer.id or (older.group is not None and older.group == newer.group)
     shares_project = older.project == newer.project or USER in (older.project, newer.project)
     return not is_same and shares_project and older.type != "episode" and older.valid_from <= newer.valid_from
 
 
 def list_wordings(reader: RowReader, fact_id: str) -> list[FactRow]:
-    """The facts that hold and say what this one says, even if it was retracted."""
+    """Return the currently valid wordings of a fact's statement, even if that fact was retracted."""
     row = reader.get(fact_id)
     if row is not None and row.group is None:
         return [row] if row.holds else []
@@ -97,7 +97,7 @@ def list_wordings(reader: RowReader, fact_id: str) -> list[FactRow]:
 
 
 def _find_current(reader: RowReader, fact_id: str) -> FactRow | None:
-    """The fact itself if it holds, else its successor or another wording of it."""
+    """Return the fact if it is still valid, or else its successor or another wording of it."""
     for _ in range(CHAIN_STEPS_MAX):
         row = reader.get(fact_id)
         if row is not None and row.holds:

@@ -1,4 +1,4 @@
-"""Finding what waits for review. Hooks import this, so it needs no model and no code memory."""
+"""Collection of the cases that need review. Hooks import this module, so it uses no model and no code memory."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -15,24 +15,24 @@ from cortex.memory.search import near_duplicates
 from cortex.memory.time_view import TimeView
 from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
 
-# An undecided fact is new for this long, or since the last review if that is longer ago.
+# An undecided fact counts as new for this long, or since the last review if that was earlier.
 NEW_DAYS = 45
 _HISTORY_MAX = 20
 _WHY_TRAIT = {
-    STATUS: "It reports how a task stood.",
-    MAYBE_STATUS: "It seems to report how a task stood.",
-    BOILERPLATE: "Many facts have the same form.",
+    STATUS: "It is a status report on a task.",
+    MAYBE_STATUS: "It looks like a status report on a task.",
+    BOILERPLATE: "Many facts follow the same template.",
 }
-# A cursor has a part for each file. `_DONE` stands for a file without older revisions.
+# A cursor has one part per database. `_DONE` marks a database that has no older revisions.
 _SEPARATOR, _DONE = "~", "-"
-# Judging the texts is a third of a scan, and a long-running process scans the same ones again and again. The key is a
-# hash, so that no forgotten text stays here.
+# Junk detection takes a third of a scan, and a long-running process scans the same texts repeatedly, so results are
+# cached. The key is a hash, so that no forgotten text stays in memory.
 VERDICTS_MAX = 4 * REVIEW_REVISIONS_MAX
 _verdicts: dict[tuple[int, bool], str] = {}
 
 
 class WaitingCases(NamedTuple):
-    """The cases, the facts whose code has yet to be compared, and the cursor for older facts."""
+    """The cases, the facts whose anchors still need a check, and the cursor for older facts."""
 
     cases: list[ReviewCase]
     anchored: list[FactRow]
@@ -42,7 +42,7 @@ class WaitingCases(NamedTuple):
 def scan_files(
     reader: RowReader, reviewer: str, before: str | None = None, size: int = REVIEW_REVISIONS_MAX
 ) -> WaitingCases:
-    """The cases among the newest revisions of each file, and at first the disputed facts of any age."""
+    """Find the cases among each database's newest revisions. The first page also has disputed facts of any age."""
     rows: list[FactRow] = []
     cursors = []
     for file in range(len(reader.sources)):
@@ -65,7 +65,7 @@ def count_cases(sources: Sequence[Source], now: str, *, reviewer: str, size: int
 
 
 def find_cases(reader: RowReader, rows: Sequence[FactRow], reviewer: str) -> Iterator[ReviewCase]:
-    """All cases about these facts but the disputed and the stale ones. A fact can be in several."""
+    """Yield all cases about these facts, except disputed and stale ones. A fact can be in several cases."""
     yield from updates.find_updates(reader, rows)
     yield from updates.find_duplicates(reader, rows)
     view = TimeView(reader.now)
@@ -94,27 +94,27 @@ def _classify_fact(row: FactRow, tasks_fade: str, *, is_recent: bool) -> ReviewC
 
 
 def find_disputed(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCase]:
-    """A case for each of these facts that has an objection or a bad verdict that no person has settled."""
+    """Yield a case for each fact with an objection or a negative verdict that no person has resolved."""
     for row in rows:
         fact = lookup.get_revision(reader.sources[row.file].tx, row.row_id) if row.holds else None
         if fact is not None and not fact.resolved and fact.verdict in ("disputed", "contested"):
-            yield make_case("disputed", row, f"By the votes it is {fact.verdict}.")
+            yield make_case("disputed", row, f"The votes mark it as {fact.verdict}.")
         elif fact is not None and fact.objection is not None:
             yield make_case("disputed", row, "It has an objection.")
 
 
 def may_be_stale(row: FactRow) -> bool:
-    """Whether a fact cites code, and would be corrected here rather than in a document."""
+    """Check whether a fact cites code and can be corrected in the review, as opposed to in a source document."""
     return bool(row.holds and row.is_anchored and not row.is_generated)
 
 
 def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
-    """The most harmful first. A fact waits in one kind of case at a time, since that decision may settle the others."""
+    """Sort cases by harm. Each fact stays in only one kind of case, since deciding it may resolve the others."""
     taken: dict[str, str] = {}
     pairs: set[tuple[str, str]] = set()
     arranged = []
     for case in sorted(cases, key=lambda case: KINDS.index(case.kind)):
-        # The newer fact of an update stays as it is. The older one may have several candidates for its successor.
+        # An update never changes its newer fact. The older fact may have several candidate successors.
         is_update, pair = case.kind == "update", (case.rows[0].id, case.rows[-1].id)
         affected = [row.id for row in (case.rows[:-1] if is_update else case.rows)]
         rivals = {taken[fact_id] for fact_id in affected if fact_id in taken}
@@ -127,13 +127,13 @@ def arrange_cases(cases: Iterable[ReviewCase]) -> list[ReviewCase]:
 
 
 def _find_change(reader: RowReader, row: FactRow, reviewer: str) -> ReviewCase | None:
-    """The case of a text or an end that somebody else changed since the last review."""
+    """Return a case if another agent changed the fact's text or end since the last review."""
     if any(row.has_tag(captured.memory_tag(client)) for client in captured.FOLLOWED_CLIENTS):
-        return None  # it follows its file
+        return None  # the fact mirrors a client's memory file
     reviewed = reader.read_decided(row.file, row.id).get(decisions.REVIEWED)
     history = select_latest_revisions(reader.sources[row.file].tx, row.id, _HISTORY_MAX)
     stamps = [decisions.stamp_revision(salt, until) for *_, salt, until in history]
-    # An undo repeats an earlier revision. The change is that of the first one like it.
+    # An undo repeats an earlier revision, so attribute the change to the oldest identical revision.
     first = max(place for place, stamp in enumerate(stamps) if stamp == stamps[0])
     actor = history[first][1]
     if actor == reviewer:
@@ -167,5 +167,5 @@ def _explain_junk(row: FactRow, tasks_fade: str) -> str | None:
 
 def _judge_text(text: str, *, named: bool) -> str | None:
     first_words = [*islice(near_duplicates.tokens(text), junk.POLITE_WORDS_MAX + 1)]
-    why = junk.why_junk(text, first_words, near_duplicates.words(text), named=named)
-    return why and f"{why.capitalize()}."
+    reason = junk.why_junk(text, first_words, near_duplicates.words(text), named=named)
+    return reason and f"{reason.capitalize()}."

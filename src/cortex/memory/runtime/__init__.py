@@ -1,1 +1,1 @@
-"""What a running process keeps beside the file: cached answers, alerts, and an eye on memory and disk."""
+"""State of a running process: the query cache, alerts, and monitoring of memory and disk space."""

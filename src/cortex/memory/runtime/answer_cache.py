@@ -1,9 +1,9 @@
-"""Answers kept for the same question, as long as nothing changed in what they were read from.
+"""The query cache.
 
-An answer is kept with the versions that its own snapshot had (memory/change_versions.py), and given again while the
-file has the same ones: so it is never stale, whichever process wrote. Where facts were added since, it is looked at
-again: what does not touch it gives it the new versions (memory/search/cache_revalidate.py). It also ends where a fact
-begins or ceases to be true, and after some time.
+A result is cached with the versions of its snapshot (memory/change_versions.py), and is reused only while the database
+has the same versions. It is therefore never stale, whichever process wrote. If facts were only added, the result is
+revalidated and gets the new versions if they do not affect it (memory/search/cache_revalidate.py). A result also
+expires when a fact becomes valid or invalid, and after a time limit.
 """
 
 import asyncio
@@ -25,13 +25,13 @@ from cortex.memory.change_versions import Versions
 from cortex.memory.runtime.redis_cache import RedisCache
 from cortex.memory.time_view import effective_now
 
-# All kept answers together, encoded: in memory they are two to four times as much.
+# The limit on the encoded size of all cached results. They take two to four times as much memory.
 ANSWERS_BYTES_MAX = 64 << 20
-# What is kept with an answer that was found by meaning.
+# The estimated size of the rankings that are cached with a semantic search result.
 BASIS_BYTES = 6 << 10
-# How many of the next instants at which a fact begins or ceases to be true are looked at for one of these projects.
+# The number of upcoming validity boundaries that are searched for one that belongs to the queried projects.
 BOUNDARIES_LOOKED = 100
-# How long an answer is kept when there are more facts from the future than were looked at.
+# The lifetime of a result if there are more future-dated facts than were examined.
 UNREAD_BOUNDARIES_SECONDS = 1
 
 R = TypeVar("R", bound=Struct)
@@ -41,10 +41,10 @@ _HITS, _MISSES = (metrics.CACHE_LOOKUPS.labels("memory", result) for result in (
 
 @dataclass(frozen=True)
 class CachedResult(Generic[R]):
-    """An answer, the versions it was made of, and from when until when it holds.
+    """A result, the versions that it was computed from, and the period in which it is valid.
 
-    `last` is the last row of a revision that there was then; None where what is added changes the answer, or may do so
-    in ways that nobody looks for. `basis` is what else is needed to look at it again; it stays in this process.
+    `last` is the highest revision row at that time, or None if the result cannot be revalidated after additions.
+    `basis` holds further data for revalidation, and is never shared with other processes.
     """
 
     answer: R
@@ -55,61 +55,61 @@ class CachedResult(Generic[R]):
     basis: Any = None
 
 
-# An answer as it is after what was added since `last`, in a snapshot; None where a search has to tell.
+# Updates a result for the facts added after `last`. Returns None if a new search is needed.
 Renew: TypeAlias = Callable[[Tx, CachedResult[R]], CachedResult[R] | None]
 
 
 @dataclass
-class _Held:
+class _CacheEntry:
     made: CachedResult[Any]
-    # The request as a node can ask it again when it starts; None where it was asked by somebody who sees less.
+    # The request, for warming the cache at start-up. None if the caller had limited project access.
     request: Struct | None
     size: int
     given: int = 0
 
 
 class AnswerCache:
-    """The last answers of a process, `most` at most, each for `seconds` at most. Safe for several threads."""
+    """A thread-safe LRU cache of up to `size_max` results, each valid for up to `seconds`."""
 
-    def __init__(self, database: Database, most: int, seconds: int) -> None:
+    def __init__(self, database: Database, size_max: int, seconds: int) -> None:
         self._database = database
-        # Other processes of this file may have an answer; None where they share none.
+        # The cache shared with other processes of this database, if any.
         self.shared: RedisCache | None = None
-        self.most = most
+        self.most = size_max
         self._seconds = seconds
-        self._held: OrderedDict[bytes, _Held] = OrderedDict()
-        # How many bytes they are, encoded.
+        self._entries: OrderedDict[bytes, _CacheEntry] = OrderedDict()
+        # The encoded size of all entries.
         self._bytes = 0
         self._lock = threading.Lock()
-        # How many answers were given again, and the last of them with its end.
+        # The number of cache hits, and the latest hit with its expiry time.
         self.given = 0
         self._latest: tuple[Any, str] = None, ""
-        # Who else keeps answers: emptied with these.
+        # Callbacks that clear dependent caches when this one is cleared.
         self.followers: list[Callable[[], object]] = []
-        # The versions that were read since the last commit of any process, and which that was.
-        self._known: tuple[int | None, dict[tuple[str, ...] | None, Versions]] = None, {}
-        # The lock of the file that these answers were kept under: another one says that a fact was forgotten.
+        # The database version, and the project versions that were read at that version.
+        self._versions_cache: tuple[int | None, dict[tuple[str, ...] | None, Versions]] = None, {}
+        # The cache secret that the entries belong to. It changes when a fact is forgotten.
         self._secret: bytes | None = None
 
     def share(self, url: str) -> None:
-        """Share answers with the other processes of this file, through the Redis at `url`."""
+        """Share results with the other processes of this database, through the Redis server at `url`."""
         name = self._database.try_read_now(lambda tx: value(tx, "SELECT name FROM answer_lock"))
         if not isinstance(name, bytes):
-            raise Unavailable("the file is busy", "try again")
+            raise Unavailable("the database is busy", "try again")
         self.shared = RedisCache(url, name, self.clear)
 
     def close(self) -> None:
-        """Let go of what is shared."""
+        """Close the connection to the shared cache."""
         if self.shared is not None:
             self.shared.close()
 
     def __len__(self) -> int:
-        return len(self._held)
+        return len(self._entries)
 
     def get(self, question: bytes, projects: tuple[str, ...] | None, now: str) -> Any:
-        """The answer to a question that reads these projects (None: all), if it is what a search would find; else None.
+        """Return the cached result of a query on these projects (None: all) if it is still valid, else None.
 
-        Takes microseconds: to be called on the event loop.
+        This takes microseconds and can run on the event loop.
         """
         if not self.most:
             return None
@@ -118,150 +118,148 @@ class AnswerCache:
             return None
         with self._lock:
             if current[0] != self._secret:
-                self._held.clear()
+                self._entries.clear()
                 self._bytes = 0
                 self._secret = current[0]
-            found = self._held.get(question)
-            if found is None or found.made.versions != current or not found.made.since <= now < found.made.until:
-                if found is None or not _may_hold(found.made, current, now):
+            entry = self._entries.get(question)
+            if entry is None or entry.made.versions != current or not entry.made.since <= now < entry.made.until:
+                if entry is None or not _can_revalidate(entry.made, current, now):
                     _MISSES.inc()
                 return None
-            answer = self._give(question, found.made.answer)
-        self._latest = answer, found.made.until
+            answer = self._serve_hit(question, entry.made.answer)
+        self._latest = answer, entry.made.until
         return answer
 
-    def _give(self, question: bytes, answer: Any) -> Any:
-        held = self._held.get(question)
-        if held is not None:
-            self._held.move_to_end(question)
-            held.given += 1
+    def _serve_hit(self, question: bytes, answer: Any) -> Any:
+        entry = self._entries.get(question)
+        if entry is not None:
+            self._entries.move_to_end(question)
+            entry.given += 1
         self.repeat()
-        return with_own_lists(answer)
+        return copy_lists(answer)
 
     def repeat(self) -> None:
-        """Count an answer that is given again."""
         self.given += 1
         _HITS.inc()
 
     def valid_until(self, answer: Struct) -> str | None:
-        """Until when the answer that `get` gave last holds, if nothing is committed before; None for any other.
+        """Return the expiry time of the result that `get` returned last, or None for any other result.
 
-        To be asked in the same round of the event loop: `Database.version` is that of the answer then.
+        Call this in the same iteration of the event loop as `get`, while `Database.version` still matches the result.
         """
         return self._latest[1] if answer is self._latest[0] else None
 
     async def renewed(
         self, question: bytes, projects: tuple[str, ...] | None, clock: Callable[[], str], renew: Renew[Any]
     ) -> Any:
-        """The answer to a question where facts were added since, and `renew` says that they leave it as it is.
+        """Return a cached result if `renew` confirms it after facts were added, else None.
 
-        To be asked at once where `get` has none. The answer then has the versions of now, as if it were just made, but
-        it lasts no longer than it did.
+        Call this right after `get` misses. The result gets the current versions but keeps its expiry time.
         """
         with self._lock:
-            found = self._held.get(question)
-        current = None if found is None else self.versions(projects)
-        if found is None or current is None or not _may_hold(found.made, current, clock()):
+            entry = self._entries.get(question)
+        current = None if entry is None else self.versions(projects)
+        if entry is None or current is None or not _can_revalidate(entry.made, current, clock()):
             return None
-        before = found.made
+        before = entry.made
 
-        def look(tx: Tx) -> CachedResult[Any] | None:
+        def renew_in_snapshot(tx: Tx) -> CachedResult[Any] | None:
             wall = clock()
             now = effective_now(tx, wall)
             latest = change_versions.read_versions(tx, projects)
-            after = renew(tx, before) if _may_hold(before, latest, now) else None
+            after = renew(tx, before) if _can_revalidate(before, latest, now) else None
             until = min(before.until, holds_until(tx, projects, now, wall))
             if after is None or until <= now:
                 return None
             return replace(after, versions=latest, until=until, last=last_row(tx))
 
-        made = await self._database.read(look)
-        if made is None:
+        result = await self._database.read(renew_in_snapshot)
+        if result is None:
             _MISSES.inc()
             return None
-        self._hold(question, made, found.request, found.size)
+        self._insert(question, result, entry.request, entry.size)
         with self._lock:
-            return self._give(question, made.answer)
+            return self._serve_hit(question, result.answer)
 
     def versions(self, projects: tuple[str, ...] | None) -> Versions | None:
-        """The versions that the file has now; None where that cannot be told without waiting."""
+        """Return the current versions of these projects, or None if reading them would block."""
         at = self._database.version()
-        known_at, known = self._known
-        if at is None or at != known_at:
-            known = {}
-            self._known = at, known
-        found = known.get(projects)
-        if found is None:
-            # What is read here may be newer than `at`: then that stands still no more, and it is read again.
-            found = self._database.try_read_now(lambda tx: change_versions.read_versions(tx, projects))
-            if found is not None and len(known) < limits.ANSWERS_MAX:
-                known[projects] = found
-        return found
+        cached_at, by_projects = self._versions_cache
+        if at is None or at != cached_at:
+            by_projects = {}
+            self._versions_cache = at, by_projects
+        current = by_projects.get(projects)
+        if current is None:
+            # This read may be newer than `at`. The database version has then changed, so the next call reads again.
+            current = self._database.try_read_now(lambda tx: change_versions.read_versions(tx, projects))
+            if current is not None and len(by_projects) < limits.ANSWERS_MAX:
+                by_projects[projects] = current
+        return current
 
     async def ask(self, question: bytes, projects: tuple[str, ...] | None, now: str, kind: type[R]) -> R | None:
-        """As `get`, from what other processes of this file found; always None where none is shared."""
+        """Look a result up in the shared cache. Return None on a miss, or if there is no shared cache."""
         current = self.versions(projects) if self.shared is not None else None
         if self.shared is None or current is None:
             return None
-        found = await self.shared.get(question, current[0])
-        made = None if found is None else _read(found, kind)
-        if found is None or made is None or made.versions != current or not made.since <= now < made.until:
+        encoded = await self.shared.get(question, current[0])
+        result = None if encoded is None else _decode_result(encoded, kind)
+        if encoded is None or result is None or result.versions != current or not result.since <= now < result.until:
             return None
-        self._hold(question, made, None, len(question) + len(found))
-        return with_own_lists(made.answer)
+        self._insert(question, result, None, len(question) + len(encoded))
+        return copy_lists(result.answer)
 
-    def put(self, question: bytes, made: CachedResult[Any], request: Struct | None) -> None:
-        """Keep an answer, unless it is too long or holds for no time; `request` is how to ask for it again.
+    def put(self, question: bytes, result: CachedResult[Any], request: Struct | None) -> None:
+        """Cache a result, unless it is too large or already expired. `request` is used to warm the cache later.
 
-        Not one that was made before a fact was forgotten: it may hold that fact.
+        A result computed before a fact was forgotten is not cached, because it may contain that fact.
         """
-        if not self.most or made.until <= made.since:
+        if not self.most or result.until <= result.since:
             return
-        until = min(made.until, times.later(made.since, seconds=self._seconds))
-        last = made.last if made.basis is None else None
+        until = min(result.until, times.later(result.since, seconds=self._seconds))
+        last = result.last if result.basis is None else None
         try:
-            encoded = msgspec.msgpack.encode((made.versions, made.since, until, last, made.answer))
+            encoded = msgspec.msgpack.encode((result.versions, result.since, until, last, result.answer))
         except OverflowError:
-            return  # `meta` may hold an integer beyond 64 bits, which MessagePack cannot
+            return  # `meta` may hold an integer over 64 bits, which MessagePack cannot encode
         size = len(question) + len(encoded)
         if size > limits.ANSWER_BYTES_MAX:
             return
-        self._hold(
+        self._insert(
             question,
-            replace(made, answer=with_own_lists(made.answer), until=until),
+            replace(result, answer=copy_lists(result.answer), until=until),
             request,
-            size + (BASIS_BYTES if made.basis else 0),
+            size + (BASIS_BYTES if result.basis else 0),
         )
         if self.shared is not None:
-            self.shared.put(question, made.versions[0], encoded, self._seconds)
+            self.shared.put(question, result.versions[0], encoded, self._seconds)
 
-    def _hold(self, question: bytes, made: CachedResult[Any], request: Struct | None, size: int) -> None:
+    def _insert(self, question: bytes, result: CachedResult[Any], request: Struct | None, size: int) -> None:
         with self._lock:
-            if made.versions[0] != self._secret:
+            if result.versions[0] != self._secret:
                 return
-            before = self._held.pop(question, None)
-            self._held[question] = _Held(made, request, size, before.given if before else 0)
+            before = self._entries.pop(question, None)
+            self._entries[question] = _CacheEntry(result, request, size, before.given if before else 0)
             self._bytes += size - (before.size if before else 0)
-            while len(self._held) > self.most or self._bytes > ANSWERS_BYTES_MAX:
-                self._bytes -= self._held.popitem(last=False)[1].size
+            while len(self._entries) > self.most or self._bytes > ANSWERS_BYTES_MAX:
+                self._bytes -= self._entries.popitem(last=False)[1].size
 
-    def most_asked(self, most: int) -> tuple[bytes | None, list[Struct]]:
-        """The requests whose answers were given again most often, and the lock that the file had then."""
+    def most_asked(self, limit: int) -> tuple[bytes | None, list[Struct]]:
+        """Return the cache secret, and the requests with the most cache hits."""
         with self._lock:
             secret = self._secret
-            held = [(one.given, one.request) for one in self._held.values() if one.given and one.request is not None]
-        return secret, [request for _, request in sorted(held, key=lambda one: -one[0])[:most]]
+            hits = [(one.given, one.request) for one in self._entries.values() if one.given and one.request is not None]
+        return secret, [request for _, request in sorted(hits, key=lambda one: -one[0])[:limit]]
 
     async def evict(self) -> bool | None:
-        """Let go of what is shared. False where Redis cannot be reached, None where nothing is shared."""
+        """Clear the shared cache. Return False if Redis is unreachable, and None if there is no shared cache."""
         return None if self.shared is None else await asyncio.to_thread(self.shared.evict)
 
     def clear(self) -> int:
-        """Keep nothing: an answer may hold what was forgotten. Returns how many there were."""
+        """Clear the cache, which may contain a forgotten fact. Return the number of entries removed."""
         with self._lock:
-            count = len(self._held)
+            count = len(self._entries)
             self._secret = None
-            self._held.clear()
+            self._entries.clear()
             self._bytes = 0
             self._latest = None, ""
         for empty in self.followers:
@@ -269,53 +267,55 @@ class AnswerCache:
         return count
 
 
-def _may_hold(made: CachedResult[Any], current: Versions, now: str) -> bool:
-    """Whether an answer is out of date by no more than what was added."""
+def _can_revalidate(result: CachedResult[Any], current: Versions, now: str) -> bool:
+    """Check whether a result is unexpired and the only changes since are additions."""
     return (
-        made.last is not None and made.since <= now < made.until and change_versions.only_grew(made.versions, current)
+        result.last is not None
+        and result.since <= now < result.until
+        and change_versions.only_grew(result.versions, current)
     )
 
 
 def last_row(tx: Tx) -> int:
-    """The last row of a revision that there is."""
+    """Return the highest row id in `revision`."""
     return integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
 
 
-def _read(found: bytes, kind: type[R]) -> CachedResult[R] | None:
-    """What another process kept; None where it is nothing of the kind."""
+def _decode_result(encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
+    """Decode a result from the shared cache, or return None if it is malformed."""
     try:
         form = tuple[list[Any], str, str, int | None, kind]  # type: ignore[valid-type]
-        known, since, until, last, answer = msgspec.msgpack.decode(found, type=form)
+        versions, since, until, last, answer = msgspec.msgpack.decode(encoded, type=form)
     except (msgspec.MsgspecError, RecursionError):
         return None
-    return CachedResult(answer, tuple(known), since, until, last)
+    return CachedResult(answer, tuple(versions), since, until, last)
 
 
-def with_own_lists(answer: R) -> R:
-    """The same answer with lists of its own: callers may change those that they are given."""
-    lists = {name: list(found) for name in answer.__struct_fields__ if isinstance(found := getattr(answer, name), list)}
+def copy_lists(answer: R) -> R:
+    """Return the result with its lists copied, because callers may modify them."""
+    lists = {name: list(field) for name in answer.__struct_fields__ if isinstance(field := getattr(answer, name), list)}
     return structs.replace(answer, **lists)
 
 
 def holds_until(tx: Tx, projects: tuple[str, ...] | None, now: str, wall: str) -> str:
-    """When time alone changes what is found in these projects, or may do so; `wall` where that is at once.
+    """Return the earliest time at which results from these projects may change without a write.
 
-    `now` is what the snapshot takes for now, `wall` what the clock says: while the file is ahead of the clock, what is
-    visible changes with the clock in more ways than one.
+    `now` is the snapshot's effective time and `wall` is the clock. If the ledger is ahead of the clock, visibility
+    changes in several ways as the clock advances, so the result may expire immediately, at `wall`.
     """
     ahead = value(tx, "SELECT max(ts) FROM ledger_log")
-    until = min(_next(tx, sql, projects, now) for sql in (_BEGINS, _ENDS))
+    until = min(_find_next_boundary(tx, sql, projects, now) for sql in (_BEGINS, _ENDS))
     if not isinstance(ahead, str) or ahead <= wall:
         return until
     if not change_order.is_merged(tx):
         return wall
-    # A peer's clock is fast, perhaps for good. Its next entry can move `now` ahead of the clock by up to one step.
-    until = min(until, _next_recorded(tx, now))
+    # A peer's clock is fast, perhaps permanently. Its next entry can move `now` up to one step ahead of the clock.
+    until = min(until, _find_next_recorded(tx, now))
     return max(wall, times.later(until, seconds=-limits.CLOCK_STEP_SECONDS))
 
 
-def _next_recorded(tx: Tx, now: str) -> str:
-    """When a fact that a clock far ahead has recorded may next become visible."""
+def _find_next_recorded(tx: Tx, now: str) -> str:
+    """Return the next time at which a fact recorded by a fast clock may become visible."""
     rows: list[Any] = tx.execute(
         "SELECT valid_from FROM revision WHERE rev >= ? ORDER BY rev LIMIT ?",
         (f"{times.micros(now) + 1:014x}", BOUNDARIES_LOOKED),
@@ -326,13 +326,13 @@ def _next_recorded(tx: Tx, now: str) -> str:
     return min(begins, default=times.LAST)
 
 
-def _next(tx: Tx, sql: str, projects: tuple[str, ...] | None, now: str) -> str:
+def _find_next_boundary(tx: Tx, sql: str, projects: tuple[str, ...] | None, now: str) -> str:
     at = now
     rows: list[Any] = tx.execute(sql, (now,)).fetchall()
     for at, project in rows:
         if projects is None or project in projects:
             return str(at)
-    # Where none of the next ones is of these projects, the last that was looked at bounds it.
+    # If none of the examined boundaries belongs to these projects, the last one is a safe limit.
     return at if len(rows) == BOUNDARIES_LOOKED else times.LAST
 
 

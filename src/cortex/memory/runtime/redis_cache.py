@@ -1,11 +1,11 @@
-"""Answers that the processes of one file share through Redis. Without it, or while it is down, each has its own alone.
+"""A query cache that the processes of one database share through Redis. If Redis is down, each uses only its own.
 
-What lies in Redis is locked with a secret that stands in the file, not by a key beside it: whoever reads Redis reads no
-fact, and whoever writes there cannot plant an answer. Forgetting a fact changes the secret, so that from that commit on
-nobody can read what was kept before, and deletes it.
+Values in Redis are encrypted with a secret stored in the database. Access to Redis therefore allows neither reading
+facts nor planting results. Forgetting a fact replaces the secret, which makes all older values unreadable, and then
+deletes them.
 
-Redis is asked on an event loop of its own, in a thread: callers wait for it at most SHARED_WAIT_SECONDS, and not at all
-while the breaker is open.
+Redis is called from a separate thread with its own event loop. Callers wait at most SHARED_WAIT_SECONDS, and not at all
+while the circuit breaker is open.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from cortex.base.system.circuit_breaker import Breaker
 from cortex.base.version import __version__
 from cortex.errors import Invalid
 
-# The cache that processes share: how long an answer waits for it, and forgetting; what is under way at once.
+# Timeouts and concurrency limits of the shared cache.
 SHARED_WAIT_SECONDS = 0.05
 SHARED_EVICT_SECONDS = 5
 SHARED_LISTEN_SECONDS = 60
@@ -42,19 +42,19 @@ _NONCE = bindings.crypto_aead_xchacha20poly1305_ietf_NPUBBYTES
 
 
 class RedisCache:
-    """The answers of one file in Redis. `file` names it there; `evicted` is called when any process let go of them."""
+    """The Redis cache of one database, which `file` identifies. `on_evict` is called when any process clears it."""
 
-    def __init__(self, url: str, file: bytes, evicted: Callable[[], object]) -> None:
+    def __init__(self, url: str, file: bytes, on_evict: Callable[[], object]) -> None:
         try:
             self._library: Any = importlib.import_module("redis.asyncio")
         except ImportError:
             raise Invalid(
-                "redis.url is set, and the package `redis` is not installed", "pip install 'cortex-memory[redis]'"
+                "redis.url is set, but the package `redis` is not installed", "pip install 'cortex-memory[redis]'"
             ) from None
         self.breaker = Breaker()
         self._url = url
         self._prefix = f"cortex:{file.hex()}:"
-        self._evicted = evicted
+        self._on_evict = on_evict
         self._loop = asyncio.new_event_loop()
         self._client: Any = None
         self._writing = 0
@@ -71,59 +71,59 @@ class RedisCache:
             max_connections=SHARED_CONNECTIONS_MAX,
             retry=None,
         )
-        self._keep(self._listen())
+        self._start_task(self._listen())
         self._loop.run_forever()
-        self._loop.run_until_complete(self._end())
+        self._loop.run_until_complete(self._shut_down())
         self._loop.close()
 
-    def _keep(self, work: Coroutine[Any, Any, None]) -> None:
+    def _start_task(self, work: Coroutine[Any, Any, None]) -> None:
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _end(self) -> None:
+    async def _shut_down(self) -> None:
         while self._tasks:
             for task in self._tasks:
-                task.cancel()  # the library loses one now and then, where it comes while it connects
+                task.cancel()  # the library can swallow a cancellation while it connects
             await asyncio.wait(self._tasks, timeout=SHARED_WAIT_SECONDS)
         await self._client.aclose()
 
     def close(self) -> None:
-        """Let go of every connection. Safe to call twice."""
+        """Close all connections. Safe to call twice."""
         if self._thread.is_alive():
             self._loop.call_soon_threadsafe(self._loop.stop)
             self._thread.join()
 
     async def get(self, question: bytes, secret: bytes) -> bytes | None:
-        """What was kept under a question; None where there is nothing, or nothing that this secret locked."""
+        """Return the cached value of a query, or None if there is none that decrypts with this secret."""
         if self.breaker.state != "closed":
-            self._try()
+            self._probe()
             return None
-        name = self._name(question, secret)
-        most = limits.ANSWER_BYTES_MAX + SHARED_BYTES_MORE
-        # Only so much of it is read: anybody may have written there.
-        found = await asyncio.wrap_future(self._ask(lambda client: client.getrange(name, 0, most)))
-        opened = _opened(found, name, secret) if found else None
-        (_MISSES if opened is None else _HITS).inc()
-        return opened
+        name = self._make_key(question, secret)
+        bytes_max = limits.ANSWER_BYTES_MAX + SHARED_BYTES_MORE
+        # Limit the read, because anyone with access to Redis may have written the value.
+        encrypted = await asyncio.wrap_future(self._submit(lambda client: client.getrange(name, 0, bytes_max)))
+        decrypted = _decrypt(encrypted, name, secret) if encrypted else None
+        (_MISSES if decrypted is None else _HITS).inc()
+        return decrypted
 
     def put(self, question: bytes, secret: bytes, answer: bytes, seconds: float) -> None:
-        """Keep an answer for so long. Nobody waits for it; what is too much at once is left out."""
+        """Cache a result for `seconds`, without waiting. The write is dropped if too many are in progress."""
         if self.breaker.state != "closed" or self._writing >= SHARED_WRITES_MAX:
             return
-        name = self._name(question, secret)
-        locked = _locked(answer, name, secret)
+        name = self._make_key(question, secret)
+        encrypted = _encrypt(answer, name, secret)
         self._writing += 1
-        done = self._ask(lambda client: client.set(name, locked, px=max(1, int(1000 * seconds))))
-        done.add_done_callback(lambda _: self._written())
+        done = self._submit(lambda client: client.set(name, encrypted, px=max(1, int(1000 * seconds))))
+        done.add_done_callback(lambda _: self._on_write_done())
 
-    def _written(self) -> None:
+    def _on_write_done(self) -> None:
         self._writing -= 1
 
     def evict(self) -> bool:
-        """Delete every answer of this file, and tell the other processes to let go of theirs.
+        """Delete all cached results of this database, and tell the other processes to clear their local caches.
 
-        False where Redis cannot be reached. Blocks for up to SHARED_EVICT_SECONDS: to be called off the event loop.
+        Return False if Redis is unreachable. Blocks for up to SHARED_EVICT_SECONDS, so call it off the event loop.
         """
         done = asyncio.run_coroutine_threadsafe(self._delete(), self._loop)
         try:
@@ -134,7 +134,7 @@ class RedisCache:
 
     async def _delete(self) -> bool:
         try:
-            # Told first: what another process keeps from now on is locked with the new secret.
+            # Notify first, so that anything that other processes cache from now on uses the new secret.
             await self._client.publish(self._prefix, "evict")
             names: list[bytes] = []
             async for name in self._client.scan_iter(match=f"{self._prefix}*", count=SHARED_SCAN):
@@ -145,63 +145,65 @@ class RedisCache:
             if names:
                 await self._client.unlink(*names)
         except (self._library.RedisError, OSError) as error:
-            self._failed(error)
+            self._record_failure(error)
             return False
         return True
 
-    def _name(self, question: bytes, secret: bytes) -> str:
-        """Where the answer lies: not to be guessed from the question. Other versions of Cortex answer otherwise."""
-        told = hashlib.blake2b(question, key=secret, digest_size=16, person=__version__.encode()[:16])
-        return self._prefix + told.hexdigest()
+    def _make_key(self, question: bytes, secret: bytes) -> str:
+        """Return a query's Redis key, which cannot be guessed from the query and differs between Cortex versions."""
+        digest = hashlib.blake2b(question, key=secret, digest_size=16, person=__version__.encode()[:16])
+        return self._prefix + digest.hexdigest()
 
-    def _ask(self, command: Callable[[Any], Coroutine[Any, Any, Any]]) -> "Future[Any]":
-        async def asked() -> Any:
+    def _submit(self, command: Callable[[Any], Coroutine[Any, Any, Any]]) -> "Future[Any]":
+        async def run_command() -> Any:
             try:
                 async with asyncio.timeout(SHARED_WAIT_SECONDS):
-                    found = await command(self._client)
+                    reply = await command(self._client)
             except (self._library.RedisError, OSError) as error:
-                self._failed(error)
+                self._record_failure(error)
                 return None
             self.breaker.succeeded()
-            return found
+            return reply
 
-        return asyncio.run_coroutine_threadsafe(asked(), self._loop)
+        return asyncio.run_coroutine_threadsafe(run_command(), self._loop)
 
-    def _failed(self, error: Exception) -> None:
+    def _record_failure(self, error: Exception) -> None:
         metrics.SHARED_FAILURES.labels().inc()
         self.breaker.failed()
         if self.breaker.state == "open":
-            logger.warning("the shared cache is left alone for a while: %s", error)
+            logger.warning("pausing the shared cache after an error: %s", error)
 
-    def _try(self) -> None:
-        """Look whether Redis is back, while nobody waits for it."""
+    def _probe(self) -> None:
+        """Check in the background whether Redis is reachable again."""
         if self.breaker.allows():
-            self._ask(lambda client: client.ping())
+            self._submit(lambda client: client.ping())
 
     async def _listen(self) -> None:
-        """Hear when another process forgets a fact: what is in memory here is to go at once."""
+        """Listen for evictions by other processes, so that a forgotten fact leaves this process's memory immediately."""
         while True:
             try:
                 async with self._client.pubsub() as channel:
                     await channel.subscribe(self._prefix)
                     while True:
-                        heard = await channel.get_message(ignore_subscribe_messages=True, timeout=SHARED_LISTEN_SECONDS)
-                        if heard is not None:
-                            self._evicted()
+                        message = await channel.get_message(
+                            ignore_subscribe_messages=True, timeout=SHARED_LISTEN_SECONDS
+                        )
+                        if message is not None:
+                            self._on_evict()
             except (self._library.RedisError, OSError):
                 await asyncio.sleep(limits.BREAKER_PAUSE_SECONDS)
 
 
-def _locked(answer: bytes, name: str, secret: bytes) -> bytes:
+def _encrypt(answer: bytes, name: str, secret: bytes) -> bytes:
     nonce = os.urandom(_NONCE)
     return nonce + bindings.crypto_aead_xchacha20poly1305_ietf_encrypt(answer, name.encode(), nonce, secret)
 
 
-def _opened(found: bytes, name: str, secret: bytes) -> bytes | None:
-    """What was locked; None where somebody else wrote it, or changed it."""
+def _decrypt(encrypted: bytes, name: str, secret: bytes) -> bytes | None:
+    """Decrypt a value, or return None if it was forged or altered."""
     try:
         return bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
-            found[_NONCE:], name.encode(), found[:_NONCE], secret
+            encrypted[_NONCE:], name.encode(), encrypted[:_NONCE], secret
         )
     except (CryptoError, ValueError, TypeError):
         return None

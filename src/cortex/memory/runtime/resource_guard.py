@@ -1,4 +1,4 @@
-"""What room this machine has left: as it gets less, caches are emptied first, then work that takes much is refused."""
+"""Protection against low memory and disk space. Caches are cleared first, and then heavy work is refused."""
 
 import shutil
 import threading
@@ -9,7 +9,7 @@ from pathlib import Path
 from cortex.base.system.process_memory import resident_mb, trim
 from cortex.errors import Unavailable
 
-# How often memory and disk are looked at, how often caches are emptied for want of memory, and when to ask again.
+# The interval between checks, the minimum interval between cache clearings, and the retry delay for callers.
 ROOM_LOOK_SECONDS = 1
 ROOM_SHED_SECONDS = 30
 ROOM_RETRY_MS = 5_000
@@ -18,7 +18,7 @@ DISK_FREE_BYTES_MIN = 64 << 20
 
 
 def disk_is_full(folder: Path) -> bool:
-    """Whether next to nothing is free where `folder` lies. Where nobody can tell, whoever writes is told."""
+    """Check whether the disk of `folder` is nearly full. If that is unknown, a failing write will report it."""
     try:
         return shutil.disk_usage(folder).free < DISK_FREE_BYTES_MIN
     except OSError:
@@ -26,9 +26,9 @@ def disk_is_full(folder: Path) -> bool:
 
 
 class ResourceGuard:
-    """Looks at memory and disk now and then, when something is asked for. `shed` empties what can be made anew.
+    """A periodic check of memory and disk space, triggered by requests. `shed` clears the caches.
 
-    Without a `folder` nobody looks at the disk.
+    The disk is not checked if `folder` is None.
     """
 
     def __init__(
@@ -41,44 +41,44 @@ class ResourceGuard:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._folder = folder
-        self._most = memory_mb_max
+        self._memory_mb_max = memory_mb_max
         self._shed = shed
         self._resident = resident
         self._clock = clock
-        self._next = 0.0
+        self._next_check = 0.0
         self._shed_at = -float(ROOM_SHED_SECONDS)
-        # Whether there is too little memory although the caches were emptied, and too little space on the disk.
+        # `tight`: memory is over the limit even after clearing the caches. `full`: the disk is nearly full.
         self.tight = False
         self.full = False
 
     def check(self, *, heavy: bool, growing: bool) -> None:
-        """Raise Unavailable where there is no room for heavy work, or for what lets the file grow.
+        """Raise Unavailable for heavy work if memory is low, or for work that grows the database if the disk is full.
 
-        Looks at most every ROOM_LOOK_SECONDS.
+        Measures at most every ROOM_LOOK_SECONDS.
         """
-        if self._clock() >= self._next:
+        if self._clock() >= self._next_check:
             self.look()
         if self.tight and heavy:
             raise Unavailable(
-                f"this process has more than its {self._most} MB of memory",
+                f"out of memory: this process exceeds its limit of {self._memory_mb_max} MB",
                 "try again later, or raise max_memory_mb",
                 retry_after_ms=ROOM_RETRY_MS,
             )
         if self.full and growing:
-            left = f"less than {DISK_FREE_BYTES_MIN >> 20} MB are free where the database lies"
-            raise Unavailable(left, "make room on the disk", retry_after_ms=ROOM_RETRY_MS)
+            message = f"the disk is nearly full: less than {DISK_FREE_BYTES_MIN >> 20} MB is free for the database"
+            raise Unavailable(message, "free some disk space", retry_after_ms=ROOM_RETRY_MS)
 
     def look(self) -> None:
-        """See how much there is now."""
+        """Measure memory and disk space now, and clear the caches if memory is low."""
         now = self._clock()
-        self._next = now + ROOM_LOOK_SECONDS
+        self._next_check = now + ROOM_LOOK_SECONDS
         self.full = self._folder is not None and disk_is_full(self._folder)
-        used = self._resident() if self._most else None
-        if used is None or used <= self._most:
+        used = self._resident() if self._memory_mb_max else None
+        if used is None or used <= self._memory_mb_max:
             self.tight = False
             return
         if now - self._shed_at < ROOM_SHED_SECONDS:
-            self.tight = True  # what was emptied a moment ago has nothing left to give
+            self.tight = True  # the caches were just cleared, so clearing them again would not help
             return
         self._shed_at = now
         self._shed()

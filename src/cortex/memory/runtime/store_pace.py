@@ -1,4 +1,4 @@
-"""Tells a program that loads facts one by one from a caller that stores a fact now and then."""
+"""Detection of callers that bulk-load facts one at a time."""
 
 from collections.abc import Hashable
 
@@ -14,7 +14,7 @@ class StorePace:
         self._buckets: dict[Hashable, tuple[float, float]] = {}
 
     def admit(self, caller: Hashable, seconds: float) -> bool:
-        """Count a store at this time of the clock. False where the caller is loading in bulk."""
+        """Count a stored fact at clock time `seconds`. Return False if the caller is loading in bulk."""
         if len(self._buckets) >= _CALLERS_MAX and caller not in self._buckets:
             self._buckets.clear()
         tokens, last = self._buckets.get(caller, (BURST_STORES, seconds))

@@ -1,1 +1,1 @@
-"""Hybrid search over facts, by words and by meaning, and keeping its rankings."""
+"""Hybrid full-text and semantic search over facts, and the caching of its rankings."""

@@ -1,8 +1,7 @@
-"""An answer that was found by meaning, brought up to date with facts that were added since.
+"""Update of a cached semantic search result for facts that were added since.
 
-The lists that a search was fused from are kept with its answer. New vectors are put where they belong in them, and the
-lists are fused again: what comes out first is what a new search would find, without embedding the query or looking at
-every vector.
+The ranked lists of a search are cached with its result. New vectors are inserted into the lists, which are then fused
+again. This gives the same top results as a new search, without embedding the query or scanning every vector.
 """
 
 import json
@@ -42,18 +41,18 @@ class CachedRankings:
 
 
 def keep_rankings(tx: Tx, ranking: Ranking, names: tuple[str, ...] | None, *, pending: bool) -> CachedRankings | None:
-    """The lists of a search as they are kept.
+    """Pack the lists of a search for the cache.
 
-    None where it did not go by meaning, or went by windows over dialogues, and where very much is to be embedded.
+    Return None if the search was not semantic or used dialogue windows, or if many facts still need embedding.
     """
     if "vector" not in ranking.lists or "vector-window" in ranking.lists or names is None:
         return None
     due: list[Any] = tx.execute(_DUE, (PASSAGE, json.dumps(names))).fetchall() if pending else []
     if len(due) > limits.ADDITIONS_MAX:
         return None
-    words = _packed(ranking.lists["text"]) if "text" in ranking.lists else None
-    near, whole = [*ranking.lists["vector"], *ranking.spare], len(ranking.spare) < limits.LIST_SPARE
-    return CachedRankings(words, _packed(near), whole, tuple(ranking.hits), tuple(row_id for (row_id,) in due))
+    words = _pack(ranking.lists["text"]) if "text" in ranking.lists else None
+    near, is_complete = [*ranking.lists["vector"], *ranking.spare], len(ranking.spare) < limits.LIST_SPARE
+    return CachedRankings(words, _pack(near), is_complete, tuple(ranking.hits), tuple(row_id for (row_id,) in due))
 
 
 _DUE = (
@@ -65,98 +64,106 @@ _DUE = (
 
 def rerank(
     tx: Tx,
-    kept: CachedRankings,
+    cached: CachedRankings,
     hits: list[Hit],
     added: NewFacts,
     wanted: SearchQuery,
     filters: lookup.Filters,
     view: TimeView,
 ) -> tuple[list[Hit], CachedRankings] | None:
-    """The hits as a search would find them now, and the lists of now; None where it would find another fact.
+    """Return the hits and lists that a search would give now, or None if it would find a different fact.
 
-    `added` are facts of which none has a word of the query.
+    None of the `added` facts may contain a word of the query.
     """
     depth = search.depth_of(wanted, windows=False)
     narrow = vector_filter(filters, view, projects.find_numbers(tx, filters.projects, filters.reach))
-    gone = set(added.hidden) - _visible(tx, added.hidden, narrow)
-    words = None if kept.words is None else [one for one in _unpacked(kept.words) if one[0] not in gone]
-    new = [*added.rows, *kept.due]
-    near = _near(tx, kept, gone, new, wanted, narrow, depth)
-    if near is None or (kept.words and words is not None and len(words) < len(kept.words[0]) == depth):
-        return None  # nobody knows which ones come in at the end
+    hidden = set(added.hidden) - _filter_visible(tx, added.hidden, narrow)
+    words = None if cached.words is None else [one for one in _unpack(cached.words) if one[0] not in hidden]
+    new = [*added.rows, *cached.due]
+    near = _update_vector_list(tx, cached, hidden, new, wanted, narrow, depth)
+    if near is None or (cached.words and words is not None and len(words) < len(cached.words[0]) == depth):
+        return None  # the results that would move up into the list are unknown
     lists: dict[ListName, Ranked] = {} if words is None else {"text": words}
     lists["vector"] = near[:depth]
-    placed: tuple[list[Hit], tuple[int, ...]] | None = hits, kept.hits
-    if kept.due or lists != _lists(kept, depth):
-        placed = _placed(tx, lists, dict(zip(kept.hits, hits, strict=True)), wanted)
-    if placed is None:
+    reordered: tuple[list[Hit], tuple[int, ...]] | None = hits, cached.hits
+    if cached.due or lists != _unpack_lists(cached, depth):
+        reordered = _reorder_hits(tx, lists, dict(zip(cached.hits, hits, strict=True)), wanted)
+    if reordered is None:
         return None
     due: Any = tx.execute(_STILL_DUE, (json.dumps(new), PASSAGE)).fetchall() if new else []
-    return placed[0], CachedRankings(
-        None if words is None else _packed(words),
-        _packed(near),
-        kept.whole and len(near) < depth + limits.LIST_SPARE,
-        placed[1],
+    return reordered[0], CachedRankings(
+        None if words is None else _pack(words),
+        _pack(near),
+        cached.whole and len(near) < depth + limits.LIST_SPARE,
+        reordered[1],
         tuple(row_id for (row_id,) in due),
     )
 
 
-def _lists(kept: CachedRankings, depth: int) -> dict[ListName, Ranked]:
-    lists: dict[ListName, Ranked] = {} if kept.words is None else {"text": _unpacked(kept.words)}
-    return lists | {"vector": _unpacked(kept.near)[:depth]}
+def _unpack_lists(cached: CachedRankings, depth: int) -> dict[ListName, Ranked]:
+    lists: dict[ListName, Ranked] = {} if cached.words is None else {"text": _unpack(cached.words)}
+    return lists | {"vector": _unpack(cached.near)[:depth]}
 
 
-def _placed(
-    tx: Tx, lists: dict[ListName, Ranked], known: dict[int, Hit], wanted: SearchQuery
+def _reorder_hits(
+    tx: Tx, lists: dict[ListName, Ranked], cached_hits: dict[int, Hit], wanted: SearchQuery
 ) -> tuple[list[Hit], tuple[int, ...]] | None:
-    """The known hits as these lists place them, and their rows; None where others are among the first."""
+    """Reorder the cached hits by these lists and return them with their rows, or None if the set of hits changed."""
     unjudged = search.not_embedded(tx, lists)
-    found = search.ranked(tx, wanted, fuse(lists, wanted.fusion, unjudged, weights=wanted.weights))
-    if len(found) != len(known) or any(one.id not in known for one in found):
+    fused = search.ranked(tx, wanted, fuse(lists, wanted.fusion, unjudged, weights=wanted.weights))
+    if len(fused) != len(cached_hits) or any(one.id not in cached_hits for one in fused):
         return None
-    standing = positions_in(lists, known)
-    placed = [
+    positions = positions_in(lists, cached_hits)
+    reordered = [
         structs.replace(
-            known[one.id],
+            cached_hits[one.id],
             score=round(one.score, 6),
-            explain=search.explain(standing[one.id]) if known[one.id].explain else [],
+            explain=search.explain(positions[one.id]) if cached_hits[one.id].explain else [],
         )
-        for one in found
+        for one in fused
     ]
-    return placed, tuple(one.id for one in found)
+    return reordered, tuple(one.id for one in fused)
 
 
-def _near(
-    tx: Tx, kept: CachedRankings, gone: set[int], new: list[int], wanted: SearchQuery, narrow: VectorFilter, depth: int
+def _update_vector_list(
+    tx: Tx,
+    cached: CachedRankings,
+    hidden: set[int],
+    new: list[int],
+    wanted: SearchQuery,
+    narrow: VectorFilter,
+    depth: int,
 ) -> list[tuple[int, float]] | None:
-    """The list of vectors of now, as far as it is known; None where that is less than counts."""
-    before = _unpacked(kept.near)
-    near = [one for one in before if one[0] not in gone]
+    """Return the current vector list as far as it is known, or None if that is less than the search depth."""
+    before = _unpack(cached.near)
+    near = [one for one in before if one[0] not in hidden]
     if new:
-        assert wanted.near is not None, "it was found by meaning"
-        near = sorted([*near, *ranked_lists.scores(wanted.near(tx, PASSAGE, depth, narrow, among=new))], key=_place)
-    if not kept.whole:
-        # Behind the last that was known others may stand.
-        near = [one for one in near if _place(one) <= _place(before[-1])]
+        assert wanted.near is not None, "the cached search was semantic"
+        near = sorted(
+            [*near, *ranked_lists.scores(wanted.near(tx, PASSAGE, depth, narrow, among=new))], key=_get_sort_key
+        )
+    if not cached.whole:
+        # Unknown vectors may rank anywhere after the last cached one.
+        near = [one for one in near if _get_sort_key(one) <= _get_sort_key(before[-1])]
         if len(near) < depth:
             return None
     return near[: depth + limits.LIST_SPARE]
 
 
-def _place(one: tuple[int, float]) -> tuple[float, int]:
-    return -one[1], one[0]
+def _get_sort_key(entry: tuple[int, float]) -> tuple[float, int]:
+    return -entry[1], entry[0]
 
 
-def _visible(tx: Tx, rows: list[int], narrow: VectorFilter) -> set[int]:
-    """Those that are still found: a new value of a slot may begin later, or have begun before."""
+def _filter_visible(tx: Tx, rows: list[int], narrow: VectorFilter) -> set[int]:
+    """Return the rows that are still visible. A key's new value may start in the future, or before the old one."""
     if not rows:
         return set()
-    found: Any = tx.execute(
+    visible: Any = tx.execute(
         "SELECT r.id FROM json_each(:rows) AS j CROSS JOIN revision AS r ON r.id = j.value CROSS JOIN project AS p"
         f" ON p.id = r.project_id WHERE {narrow.sql}",
         {**narrow.bindings, "rows": json.dumps(rows)},
     )
-    return {row_id for (row_id,) in found}
+    return {row_id for (row_id,) in visible}
 
 
 _STILL_DUE = (
@@ -164,9 +171,9 @@ _STILL_DUE = (
 )
 
 
-def _packed(ranked: Ranked) -> tuple[Sequence[int], Sequence[float]]:
+def _pack(ranked: Ranked) -> tuple[Sequence[int], Sequence[float]]:
     return array("q", [row_id for row_id, _ in ranked]), array("d", [score for _, score in ranked])
 
 
-def _unpacked(packed: tuple[Sequence[int], Sequence[float]]) -> list[tuple[int, float]]:
+def _unpack(packed: tuple[Sequence[int], Sequence[float]]) -> list[tuple[int, float]]:
     return list(zip(*packed, strict=True))

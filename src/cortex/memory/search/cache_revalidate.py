@@ -1,9 +1,8 @@
-"""Whether an answer still holds after facts were added.
+"""Revalidation of a cached result after facts were added.
 
-One that was found by words does where none of them has a word of the query, hides a fact that the answer shows, or is
-nearly the same as one of its hits. That takes a part of the time of a search, and the same in a file of any size.
-Everything else that happens to a project counts as a change (memory/change_versions.py). What is found by meaning is
-placed anew besides (cache_rerank.py).
+A full-text result stays valid if no new fact contains a query word, hides a shown fact, or is a near duplicate of a
+hit. The check is faster than a search, and its cost does not depend on the size of the database. Any other change to a
+project invalidates the result (memory/change_versions.py). Semantic results are also reranked (cache_rerank.py).
 """
 
 import json
@@ -41,29 +40,31 @@ class NewFacts:
 
 
 def facts_added_if_still_valid(tx: Tx, shown: CachedAnswer, narrow: lookup.Filters, last: int) -> NewFacts | None:
-    """The facts that were added after row `last`, where they leave an answer by words as it is; else None.
+    """Return the facts added after row `last` if they leave a full-text result unchanged, else None.
 
-    Turns of a dialogue never do: they change what stands beside others.
+    A new dialogue turn always invalidates the result, because it changes its neighbours' windows.
     """
     numbers = projects.find_numbers(tx, narrow.projects, narrow.reach)
     rows: list[Any] = tx.execute(_ADDED, (json.dumps(numbers), last)).fetchall()
     if len(rows) > limits.ADDITIONS_MAX or any(thread is not None for _, _, thread, _ in rows):
         return None
     keyed = [row_id for row_id, _, _, key in rows if key is not None]
-    # A slot shows its latest value alone.
+    # Only the latest value of a key is visible.
     slots: list[Any] = tx.execute(_SAME_SLOT, (json.dumps(keyed), last)).fetchall() if keyed else []
     if len(slots) > limits.ADDITIONS_MAX or any(fact_id in shown.facts for _, fact_id, _ in slots):
         return None
     if shown.always is not None and shown.always in {row[1] for row in rows} | {row[2] for row in slots}:
         return None
     added = NewFacts([row[0] for row in rows], [row[0] for row in slots])
-    if added.rows and (_has_a_word(tx, shown, numbers, last, added.hidden) or _alike(tx, shown.hits, last)):
+    if added.rows and (
+        _has_query_word(tx, shown, numbers, last, added.hidden) or _has_new_near_duplicate(tx, shown.hits, last)
+    ):
         return None
     return added
 
 
-def _has_a_word(tx: Tx, shown: CachedAnswer, numbers: tuple[int, ...] | None, last: int, hidden: list[int]) -> bool:
-    """Whether a fact that came has a word of the query, or one that went where that counts."""
+def _has_query_word(tx: Tx, shown: CachedAnswer, numbers: tuple[int, ...] | None, last: int, hidden: list[int]) -> bool:
+    """Check whether an added fact contains a query word, or a hidden fact that affects the result does."""
     parsed = spellings.parse_search(tx, shown.query, numbers)
     if parsed is None:
         return False
@@ -74,7 +75,7 @@ def _has_a_word(tx: Tx, shown: CachedAnswer, numbers: tuple[int, ...] | None, la
     return tx.execute(_ONE_HAS_A_WORD, (parsed.expression(full_text.FACTS), json.dumps(hidden))).fetchone() is not None
 
 
-def _alike(tx: Tx, hits: frozenset[str], last: int) -> bool:
+def _has_new_near_duplicate(tx: Tx, hits: frozenset[str], last: int) -> bool:
     return bool(hits) and tx.execute(_ALIKE, (json.dumps(list(hits)), last)).fetchone() is not None
 
 
@@ -91,7 +92,7 @@ _HAS_A_WORD = "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? AND rowid >
 _ONE_HAS_A_WORD = (
     "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? AND rowid IN (SELECT value FROM json_each(?)) LIMIT 1"
 )
-# Marks are of the project too, and only what is believed has any.
+# Marks include the project, and only current revisions have marks, so no further filter is needed.
 _ALIKE = (
     "SELECT 1 FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value CROSS JOIN marked AS own"
     " ON own.revision_id = r.id CROSS JOIN marked AS other ON other.mark = own.mark AND other.revision_id > ? LIMIT 1"

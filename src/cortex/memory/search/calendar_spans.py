@@ -1,6 +1,6 @@
-"""Reading one date or stretch of the calendar from a list of words: "May 3", "last week", "two months ago".
+"""Parsing of one date or period from a list of words: "May 3", "last week", "two months ago".
 
-Each reader looks at the words from one position on. Times are local and have no zone.
+Each parser starts at a given word position. Times are local and have no time zone.
 """
 
 import re
@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from cortex.memory.search import calendar_words as known
 
-# How many years back a date without a year may be.
+# A date without a year may be up to this many years ago.
 YEARS_BACK = 10
 
 DAY = timedelta(days=1)
@@ -25,12 +25,12 @@ _MONTHS_IN = {"month": 1, "quarter": 3, "year": 12}
 _LAST = frozenset({"last", "previous", "past", "prior"})
 _YEAR_FIRST = r"([12]\d{3})[-/](\d\d)(?:[-/](\d\d)(?:t\d\d:.*)?)?|(?:(\d{4})[年년] ?)?(\d+)[月월] ?(\d+)?\D?"
 
-# A start, and an end that is not included.
+# A start and an exclusive end.
 Span = tuple[datetime, datetime]
 
 
 class Reading(NamedTuple):
-    """The spans that the words before `end` may mean, the likeliest first, and how a fact's text would spell them."""
+    """A parsed phrase: its end position, its possible spans (most likely first), and its spellings in fact texts."""
 
     end: int
     spans: list[Span]
@@ -38,7 +38,7 @@ class Reading(NamedTuple):
 
 
 class Words:
-    """The words of a query in lower case, and the time at which it is asked. Outside the query a word is ""."""
+    """The lowercase words of a query, and the time of the query. An index out of range gives ""."""
 
     def __init__(self, typed: list[str], now: datetime) -> None:
         self.typed = typed
@@ -50,14 +50,14 @@ class Words:
         return self._lower[at] if 0 <= at < len(self._lower) else ""
 
     def skip(self, at: int, *optional: str) -> int:
-        """The position after these words, each of which may be missing."""
+        """Return the position after these words, each of which is optional."""
         for word in optional:
             at += self[at] == word
         return at
 
 
 def read_span(words: Words, at: int, *, is_expected: bool) -> Reading | None:
-    """Read a date or a period. `is_expected` says that a word such as "in" or "since" announces one."""
+    """Parse a date or period. `is_expected` is true after a word such as "in" or "since"."""
     readers: tuple[Callable[[Words, int], Reading | None], ...] = (
         _read_numeric_date, _read_day_of_month, _read_named_day, _read_weekday, _read_ago, _read_recent, _read_unit,
     )  # fmt: skip
@@ -68,7 +68,7 @@ def read_span(words: Words, at: int, *, is_expected: bool) -> Reading | None:
 
 
 def find_unit(day: datetime, unit: str, back: int = 0) -> Span:
-    """The calendar week (from Monday), month, quarter or year of a day, or the one `back` before it."""
+    """Return the calendar week (from Monday), month, quarter or year of a day, or the one `back` units earlier."""
     if unit == "week":
         start = day - DAY * (day.weekday() + 7 * back)
         return start, start + 7 * DAY
@@ -78,7 +78,7 @@ def find_unit(day: datetime, unit: str, back: int = 0) -> Span:
 
 
 def go_back(moment: datetime, unit: str, count: int) -> datetime:
-    """The time `count` units earlier."""
+    """Return the time `count` units earlier."""
     return moment - _LENGTHS[unit] * count if unit in _LENGTHS else _add_months(moment, -_MONTHS_IN[unit] * count)
 
 
@@ -101,7 +101,7 @@ def _list_years(words: Words, at: int, month: int, day: int | None, months: int 
         try:
             start = words.today.replace(year=year, month=month, day=day or 1)
         except ValueError:
-            continue  # the 29th of February
+            continue  # February 29 in a year that is not a leap year
         if named or start <= words.today:
             spans.append((start, start + DAY if day else _add_months(start, months)))
     return at, spans
@@ -116,16 +116,16 @@ def _spell_day(day: datetime) -> tuple[str, ...]:
 
 
 def _read_numeric_date(words: Words, at: int) -> Reading | None:
-    """2026-11-12, 2026-11, 2026/11/12, 12.11.2026, 11/12/2026 (the month first if it can be), 2026年11月12日."""
+    """Parse 2026-11-12, 2026-11, 2026/11/12, 12.11.2026, 11/12/2026 (month first if possible) or 2026年11月12日."""
     word = words[at]
     if not word[:1].isdigit():
         return None
-    if found := re.fullmatch(_YEAR_FIRST, word):
-        year, month, day = found.group(1, 2, 3) if found[1] else found.group(4, 5, 6)
-    elif found := re.fullmatch(r"(\d\d?)([./])(\d\d?)\2([12]\d{3})", word) or (
+    if match := re.fullmatch(_YEAR_FIRST, word):
+        year, month, day = match.group(1, 2, 3) if match[1] else match.group(4, 5, 6)
+    elif match := re.fullmatch(r"(\d\d?)([./])(\d\d?)\2([12]\d{3})", word) or (
         re.fullmatch(r"(\d\d?)(/)(\d\d?)()", word) if words[at - 1] in {"on", "since"} else None
     ):
-        day, month, year = found.group(1, 3, 4) if found[2] == "." or int(found[1]) > 12 else found.group(3, 1, 4)
+        day, month, year = match.group(1, 3, 4) if match[2] == "." or int(match[1]) > 12 else match.group(3, 1, 4)
     else:
         return None
     _, spans = _list_years(Words([year or ""], words.now), 0, int(month), int(day) if day else None)
@@ -133,12 +133,12 @@ def _read_numeric_date(words: Words, at: int) -> Reading | None:
 
 
 def _read_day_number(word: str) -> int | None:
-    found = re.fullmatch("([0-3]?[0-9])(?:st|nd|rd|th|er)?", word)
-    return (int(found[1]) or None) if found else known.ORDINALS.get(word)
+    match = re.fullmatch("([0-3]?[0-9])(?:st|nd|rd|th|er)?", word)
+    return (int(match[1]) or None) if match else known.ORDINALS.get(word)
 
 
 def _read_day_of_month(words: Words, at: int) -> Reading | None:
-    """November 12th, 12 Nov 2025, the 3rd of May, Tuesday, May 3."""
+    """Parse phrases like "November 12th", "12 Nov 2025", "the 3rd of May" and "Tuesday, May 3"."""
     first = at + (words[at] in known.WEEKDAYS or words[at] in known.SHORT_WEEKDAYS)
     first = words.skip(first, "the")
     if words[first] in known.MONTH_NUMBERS:
@@ -149,7 +149,7 @@ def _read_day_of_month(words: Words, at: int) -> Reading | None:
     if not day or words[named] not in known.MONTH_NUMBERS:
         return None
     end, spans = _list_years(words, last + 1, known.MONTH_NUMBERS[words[named]], day)
-    # "retry 3 may fail", "may 3 workers run"
+    # "may" is a verb in "retry 3 may fail" and "may 3 workers run".
     is_verb = words.typed[named] == "may" and words[at - 1] not in known.PREPOSITIONS and words[end].isalpha()
     if not spans or (is_verb and end == last + 1 and words[first + 1] != "of"):
         return None
@@ -157,7 +157,7 @@ def _read_day_of_month(words: Words, at: int) -> Reading | None:
 
 
 def _read_month(words: Words, at: int, *, is_expected: bool) -> Reading | None:
-    """October, last May, June 2025, summer 2024, Q3."""
+    """Parse phrases like "October", "last May", "June 2025", "summer 2024" and "Q3"."""
     which = words[at] if words[at] in _LAST or words[at] == "this" else ""
     named = words.skip(at + bool(which), "past" if which else " ")
     name = words[named]
@@ -181,7 +181,7 @@ def _read_month(words: Words, at: int, *, is_expected: bool) -> Reading | None:
 
 
 def _is_time_alone(words: Words, at: int, *, is_expected: bool, which: str) -> bool:
-    """Whether the name of a month or a season without a year is a time, and not a person, a verb or a framework."""
+    """Check whether a month or season without a year means a time, and not a person, verb or framework."""
     name, typed = words[at], words.typed[at]
     if name in known.SEASONS:
         return bool(which) or (is_expected and typed == name)
@@ -189,13 +189,13 @@ def _is_time_alone(words: Words, at: int, *, is_expected: bool, which: str) -> b
         return is_expected or bool(which) or name in known.MONTH_NUMBERS
     if typed.lower() != name or (which and typed == "may" and words[at + 1].isalpha()):
         return False  # "from May's notes", "this may fail"
-    # Keywords: "billing June", but not "who is June" or "ask June".
+    # Accept keyword queries such as "billing June", but not "who is June" or "ask June".
     is_keyword = len(words.typed) <= 3 and not words[at + 1] and len(words[at - 1]) > 4 and typed.istitle()
     return is_expected or bool(which) or is_keyword
 
 
 def _read_lone_number(words: Words, at: int) -> Reading | None:
-    """(in) 2025, (on) the 12th."""
+    """Parse the number in phrases like "in 2025" and "on the 12th"."""
     if re.fullmatch("(19|20)[0-9]{2}", words[at]) and int(words[at]) <= words.today.year and words[at - 1] != "on":
         return Reading(at + 1, [find_unit(words.today.replace(year=int(words[at]), day=1), "year")])
     day = _read_day_number(words[at])
@@ -210,7 +210,7 @@ def _read_lone_number(words: Words, at: int) -> Reading | None:
 
 
 def _read_named_day(words: Words, at: int) -> Reading | None:
-    """Today, yesterday evening, this morning, last night, the day before yesterday."""
+    """Parse phrases like "today", "yesterday evening", "last night" and "the day before yesterday"."""
     if (words[at], words[at + 1], words[at + 2]) == ("day", "before", "yesterday"):
         return Reading(at + 3, [(words.today - 2 * DAY, words.today - DAY)])
     if words[at] in known.DAYS_AGO:
@@ -226,7 +226,7 @@ def _read_named_day(words: Words, at: int) -> Reading | None:
 
 
 def _read_weekday(words: Words, at: int) -> Reading | None:
-    """Monday, last Tuesday, Friday of last week, this past weekend."""
+    """Parse phrases like "Monday", "last Tuesday", "Friday of last week" and "this past weekend"."""
     named = words.skip(at + (words[at] == "this" or words[at] in _LAST), "past")
     name = words[named]
     if name in known.WEEKDAYS or name == "weekend":
@@ -244,12 +244,12 @@ def _read_weekday(words: Words, at: int) -> Reading | None:
     elif latest + length > words.today and words[at] != "this":
         starts = [latest - 7 * DAY] if words[at] in _LAST else [latest, latest - 7 * DAY]
     elif words[at] == "last" and number < words.today.weekday():
-        starts.append(latest - 7 * DAY)  # on a Thursday, some mean the Tuesday of last week
+        starts.append(latest - 7 * DAY)  # on a Thursday, "last Tuesday" may mean the Tuesday of last week
     return Reading(end, [(start, start + length) for start in starts], (name,) if named == at else ())
 
 
 def _read_amount(words: Words, at: int) -> tuple[int, int, int, str] | None:
-    """Read "3 days", "a week" or "a couple of months". Return the end, the least and the most count, and the unit."""
+    """Parse "3 days", "a week" or "a couple of months". Return the end, the minimum and maximum count, and the unit."""
     if (joined := re.fullmatch("([0-9]{1,3})([hdw])", words[at])) is not None:
         return at + 1, int(joined[1]), int(joined[1]), known.UNITS[joined[2]]
     if (words[at], words[at + 1], words[at + 2]) == ("half", "a", "year"):
@@ -265,18 +265,19 @@ def _read_amount(words: Words, at: int) -> tuple[int, int, int, str] | None:
 
 
 def _read_ago(words: Words, at: int) -> Reading | None:
-    """3 days ago, two weeks back. Counted in weeks or more, it is that calendar unit and the days around the date."""
+    """Parse "3 days ago" or "two weeks back". Weeks and longer units cover that calendar unit and nearby days."""
     amount = _read_amount(words, at)
     if amount is None or words[amount[0]] not in {"ago", "back"}:
         return None
-    end, least, most, unit = amount
+    end, count_min, count_max, unit = amount
     if unit in {"minute", "hour"}:
         return Reading(
-            end + 1, [(go_back(words.now, unit, most + 1 + most // 2), go_back(words.now, unit, least // 2))]
+            end + 1,
+            [(go_back(words.now, unit, count_max + 1 + count_max // 2), go_back(words.now, unit, count_min // 2))],
         )
     if unit == "fortnight":
-        least, most, unit = 2 * least, 2 * most, "week"
-    first, last = go_back(words.today, unit, most), go_back(words.today, unit, least)
+        count_min, count_max, unit = 2 * count_min, 2 * count_max, "week"
+    first, last = go_back(words.today, unit, count_max), go_back(words.today, unit, count_min)
     if unit == "day":
         return Reading(end + 1, [(first, last + DAY)])
     span = min(first - 3 * DAY, find_unit(first, unit)[0]), max(last + 4 * DAY, find_unit(last, unit)[1])
@@ -284,7 +285,7 @@ def _read_ago(words: Words, at: int) -> Reading | None:
 
 
 def _read_recent(words: Words, at: int) -> Reading | None:
-    """The last 3 days, the past week: up to now."""
+    """Parse periods that end now, like "the last 3 days" and "the past week"."""
     first = words.skip(at, "this")
     if words[first] not in _LAST:
         return None
@@ -294,13 +295,13 @@ def _read_recent(words: Words, at: int) -> Reading | None:
         amount = first + 2, 1, 1, known.UNITS[words[first + 1]]
     if amount is None or words[amount[0]] == "of":
         return None  # "the last day of the month"
-    end, _, most, unit = amount
-    start = go_back(words.now if unit in {"minute", "hour"} else words.today, unit, most)
+    end, _, count, unit = amount
+    start = go_back(words.now if unit in {"minute", "hour"} else words.today, unit, count)
     return Reading(end, [(start, words.today + DAY)])
 
 
 def _read_unit(words: Words, at: int) -> Reading | None:
-    """Last year, this month, the week before last."""
+    """Parse phrases like "last year", "this month" and "the week before last"."""
     if words[at] in {"week", *_MONTHS_IN} and (words[at + 1], words[at + 2]) == ("before", "last"):
         return Reading(at + 3, [find_unit(words.today, words[at], 2)])
     if words[at + 1] not in {"week", *_MONTHS_IN} or words[at + 2] == "of":

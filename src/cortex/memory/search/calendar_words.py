@@ -1,4 +1,4 @@
-"""The words that time phrases are made of. Month names, "today" and "yesterday" are known in several languages."""
+"""The vocabulary of time phrases. Month names, "today" and "yesterday" are listed in several languages."""
 
 # English, German, Spanish, French, Russian.
 _MONTH_NAMES = (
@@ -37,7 +37,7 @@ _NUMBER_NAMES = "one two three four five six seven eight nine ten eleven twelve 
 NUMBERS = {name: number for number, name in enumerate(_NUMBER_NAMES.split(), 1)} | {"twenty": 20, "thirty": 30}
 _ORDINAL_NAMES = "first second third fourth fifth sixth seventh eighth ninth tenth eleventh twelfth"
 ORDINALS = {name: number for number, name in enumerate(_ORDINAL_NAMES.split(), 1)}
-# The least and the most that a vague count stands for.
+# The minimum and maximum that a vague count can mean.
 VAGUE_COUNTS = {"couple": (1, 3), "few": (2, 5), "several": (2, 7)}
 
 UNITS = {
@@ -50,7 +50,7 @@ UNITS = {
 PREPOSITIONS = frozenset(
     {"in", "on", "during", "from", "of", "over", "within", "throughout", "around", "im", "am", "en", "le", "el", "в"}
 )
-# After one of these, "the 12th" is a day and counts nothing.
+# If one of these follows, "the 12th" is a date and not an ordinal of the next word.
 FUNCTION_WORDS = frozenset(
     {"about", "regarding", "and", "or", "to", "for", "in", "on", "at", "with", "we", "i", "what", "when", "did", "was"}
 )

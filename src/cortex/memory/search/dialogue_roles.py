@@ -1,4 +1,4 @@
-"""The two sides of a conversation with an assistant: which side a speaker is on, and which side a question is about."""
+"""Roles in a conversation with an assistant: the role of a speaker, and the role that a query asks about."""
 
 import re
 from functools import lru_cache
@@ -8,7 +8,7 @@ Role: TypeAlias = Literal["user", "assistant", "program"]
 
 _MODELS = "chatgpt|gpt|claude|gemini|bard|copilot|codex|grok|llama|mistral|deepseek|qwen|openai|anthropic"
 _ASSISTANTS = "assistant|ai|model|bot|chatbot|llm"
-# These are matched with a name in lower case, with spaces for its punctuation: `gpt 4o mini`, `user agent`.
+# These patterns match a lowercase name with punctuation replaced by spaces: `gpt 4o mini`, `user agent`.
 _USER = re.compile(r"(?:end ?|human )?(?:user|human|prompter)(?: ?(?:message|agent|input|prompt|query|said))?")
 _ASSISTANT = re.compile(
     rf"(?:ai ?|virtual |coding |github |google )?(?:{_ASSISTANTS}|agent)(?: ?(?:message|response|answer|reply|said))?"
@@ -37,7 +37,7 @@ _ABOUT_ASSISTANT = (
     r"|(?:was|were) (?:i |we )?(?:told|advised|recommended|suggested)"
     r"|(?:our|the|that) (?:previous|last|earlier) (?:chat|conversation|discussion))"
 )
-# "We" often includes the assistant, and "how do I …" asks for advice: neither says who gave the answer.
+# "We" often includes the assistant, and "how do I …" asks for advice, so neither indicates a role.
 _ABOUT_USER = (
     r"\b(?:(?<!how do )(?<!how can )(?<!should )i|my|mine"
     rf"|(?:user|human)(?:['’]s| (?:ask|like|prefer|want|{_VERBS})\w*))\b"
@@ -46,7 +46,7 @@ _ABOUT_USER = (
 
 @lru_cache(maxsize=1_024)
 def classify_speaker(name: str) -> Role | None:
-    """The role that a speaker's name stands for. None for a person, or for a name that says nothing."""
+    """Return the role that a speaker's name implies, or None for a personal or unknown name."""
     words = " ".join(_SEPARATORS.sub(" ", name.lower()).split())
     if _USER.fullmatch(words):
         return "user"
@@ -56,7 +56,7 @@ def classify_speaker(name: str) -> Role | None:
 
 
 def read_role(start: str, stated: object) -> Role | None:
-    """The role of a turn, from the speaker `stated` in its `meta`, or else from the label at its `start`."""
+    """Return a turn's role, from the speaker `stated` in its `meta` or else from the label at its `start`."""
     if isinstance(stated, str) and (role := classify_speaker(stated[:64])):
         return role
     label = _LABEL.match(start)
@@ -64,7 +64,7 @@ def read_role(start: str, stated: object) -> Role | None:
 
 
 def find_asked_role(question: str) -> Role | None:
-    """The side whose words a question asks for, if its wording says so."""
+    """Return the role whose statements a query asks about, if its wording shows that."""
     if re.search(_ABOUT_ASSISTANT, question, re.IGNORECASE):
         return "assistant"
     return "user" if re.search(_ABOUT_USER, question, re.IGNORECASE) else None

@@ -1,6 +1,6 @@
-"""How turns of dialogues are scored: how much their neighbours count, and what makes a turn likely to be an answer.
+"""Scoring of dialogue turns: the weight of their neighbours, and priors for turns that are likely answers.
 
-Halving or doubling any one of the priors for people moves recall@10 by about .01 on long conversations.
+Halving or doubling any one prior for human dialogues changes recall@10 by about 0.01 on long conversations.
 """
 
 import json
@@ -15,11 +15,11 @@ from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_rol
 from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, name_pattern
 from cortex.retrieval.index.fuse import Fused
 
-# The length at which a turn and its window count the same. The shorter a turn, the more its neighbours explain it.
+# The length at which a turn and its window have equal weight. A shorter turn depends more on its neighbours.
 WINDOW_EVEN_CHARS = 150
-# Or an "ok" would be judged by its neighbours alone, and come before them.
+# Without this cap, an "ok" would be scored by its neighbours alone and could outrank them.
 WINDOW_SHARE_MAX = 0.75
-# An assistant's long replies fill the windows of a transcript, so these count less.
+# An assistant's long replies dominate the windows of a transcript, so those windows count less.
 ROLE_WINDOW_FACTOR = 0.4
 
 NAMED_SPEAKER = 0.35
@@ -28,18 +28,18 @@ LENGTH = 0.10
 USUAL_CHARS = 150
 MENTIONS_SPEAKER = 0.17
 
-# The factor for a turn's score in a conversation with an assistant, by the side that the question asks for and the
-# turn's role. One side is lowered and none is raised, so that no turn gains on an ordinary fact.
+# Score factors in a conversation with an assistant, by the role that the query asks about and the turn's role. No
+# factor exceeds 1, so that turns never gain on ordinary facts.
 ROLE_FACTORS: Mapping[Role | None, Mapping[Role, float]] = {
     "user": {"user": 1.0, "assistant": 0.5, "program": 0.5},
     "assistant": {"user": 0.7, "assistant": 1.0, "program": 0.7},
     None: {"user": 1.0, "assistant": 0.8, "program": 0.8},
 }
 
-# How many turns at the start of a thread are read to learn whether it has a user or an assistant.
+# The number of opening turns that are read to learn whether a thread has a user or an assistant.
 _OPENING_TURNS = 4
 _LABEL_CHARS = 48
-# How much of a fact is searched for the name of a speaker.
+# Only the start of a fact is searched for a speaker's name.
 _MENTION_CHARS = 4_000
 
 # The arguments of `read_role`.
@@ -53,13 +53,13 @@ class Turn(NamedTuple):
     chars: int
     asks: bool
     has_window: bool
-    # The project's number and the thread's name.
+    # The project's id and the thread's name.
     thread: tuple[int, str]
     role: Role | None = None
 
 
 def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
-    """Those of these revisions that are turns."""
+    """Return the revisions among `row_ids` that are dialogue turns."""
     rows: Any = tx.execute(
         f"SELECT r.id, project_id, thread, {_LABEL}, {SPEAKER}, length(content),"
         " substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
@@ -77,7 +77,7 @@ def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
 
 
 def _infer_role(tx: Tx, project_id: int, thread: str) -> Role | None:
-    """The role of a thread's other speakers: Ana is the user of `assistant`, and Jarvis is the assistant of `user`."""
+    """Infer the role of a thread's named speakers: Ana talking to `assistant` is the user, and vice versa."""
     rows: Any = tx.execute(
         f"SELECT {_LABEL} FROM revision WHERE project_id = ? AND thread = ? AND {IS_TURN} ORDER BY seq LIMIT ?",
         (project_id, thread, _OPENING_TURNS),
@@ -87,7 +87,7 @@ def _infer_role(tx: Tx, project_id: int, thread: str) -> Role | None:
 
 
 def window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
-    """For turns with a window: the part of their score that comes from it."""
+    """Return the fraction of each turn's score that comes from its window, for the turns that have one."""
     return {
         row_id: min(WINDOW_SHARE_MAX, WINDOW_EVEN_CHARS / (WINDOW_EVEN_CHARS + turn.chars))
         * (ROLE_WINDOW_FACTOR if turn.role else 1.0)
@@ -97,7 +97,7 @@ def window_shares(turns: Mapping[int, Turn]) -> dict[int, float]:
 
 
 def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: Speakers) -> list[Fused]:
-    """The results in the order that they have with their priors. No score falls below 0."""
+    """Apply the priors and sort the results again. No score falls below 0."""
     people = find_named_people(speakers)
     factors = {row_id: ROLE_FACTORS[speakers.asked_role][turn.role] for row_id, turn in turns.items() if turn.role}
     priors = {
@@ -113,12 +113,12 @@ def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: 
 
 
 def find_named_people(speakers: Speakers) -> frozenset[str]:
-    """The speakers that the question names, without roles such as `user`."""
+    """Return the speakers that the query names, except roles such as `user`."""
     return frozenset(name for name in speakers.named if classify_speaker(name) is None)
 
 
 def _score_form(turn: Turn) -> float:
-    """Between people, long statements hold the answers. With an assistant, the user's short questions often do."""
+    """Favour long statements. This suits human dialogues only, since a user's short questions often hold answers."""
     length = max(-1.0, min(1.0, math.log(turn.chars / USUAL_CHARS)))
     return ENDS_IN_QUESTION * turn.asks + LENGTH * length
 

@@ -1,9 +1,8 @@
-"""Order the turns of conversations with an assistant by how well their whole thread matches.
+"""Ordering of the turns of assistant conversations by how well their entire thread matches.
 
-A thread has a subject, and the evidence for it is spread out: the user names the thing in one turn, and the assistant
-explains it in another. A role says which turn of a thread to show, but little about which thread is the right one.
-
-The turns only trade places and scores with each other, so a long thread never pushes an ordinary fact down.
+The evidence for a thread's subject is spread out: the user names it in one turn, and the assistant explains it in
+another. A role helps to pick the turn within a thread, but says little about which thread is right. Turns only swap
+positions and scores with each other, so a long thread never pushes an ordinary fact down.
 """
 
 from collections import defaultdict
@@ -14,7 +13,7 @@ from cortex.memory.search.dialogue_scores import NAMED_SPEAKER, ROLE_FACTORS, Tu
 from cortex.memory.search.speakers import Speakers
 from cortex.retrieval.index.fuse import Fused, ListName, weigh_turn_lists
 
-# The weight of words against meaning. Turns of one user sound alike to an embedder, whatever they are about.
+# The weight of full-text against semantic scores. An embedder finds one user's turns similar whatever their subject.
 TRANSCRIPT_WORDS = 0.6
 # How far a thread's best turn moves from its own score (0) to the thread's (1), on a logarithmic scale.
 THREAD_PULL = 0.75
@@ -28,15 +27,15 @@ class Evidence:
     lists: Mapping[ListName, Mapping[int, float]]
     unjudged: Mapping[int, frozenset[ListName]]
     window_shares: Mapping[int, float]
-    # The weight of words for ordinary facts.
+    # The full-text weight for ordinary facts.
     words: float
 
     def score_turn(self, row_id: int) -> float:
-        """The score of one turn, from 0 to 1."""
+        """Return the score of one turn, from 0 to 1."""
         return self._score([row_id], self.window_shares.get(row_id, 0.0))
 
     def score_thread(self, row_ids: list[int]) -> float:
-        """The score of a thread, from 0 to 1. Each list contributes its best turn."""
+        """Return the score of a thread, from 0 to 1. Each list contributes its best turn."""
         return self._score(row_ids, _THREAD_WINDOW_SHARE)
 
     def _score(self, row_ids: list[int], window_share: float) -> float:
@@ -48,7 +47,7 @@ class Evidence:
 
 
 def reorder_turns(fused: list[Fused], turns: Mapping[int, Turn], evidence: Evidence, speakers: Speakers) -> list[Fused]:
-    """The results with the turns that have a role in a new order."""
+    """Reorder the results that are turns with a role."""
     factors, people = ROLE_FACTORS[speakers.asked_role], find_named_people(speakers)
     threads: defaultdict[tuple[int, str], list[int]] = defaultdict(list)
     scores: dict[int, float] = {}
@@ -65,7 +64,7 @@ def reorder_turns(fused: list[Fused], turns: Mapping[int, Turn], evidence: Evide
 
 
 def _trade_places(fused: list[Fused], merits: Mapping[int, float]) -> list[Fused]:
-    """Share out the scores of some results by their merits. Equal merits get equal scores, so that all nodes agree."""
+    """Redistribute the scores of some results by merit. Equal merits get equal scores, so that all nodes agree."""
     places = [one.score for one in fused if one.id in merits]
     by_merit = dict(zip(sorted(merits.values(), reverse=True), places, strict=True))
     traded = (Fused(one.id, by_merit[merits[one.id]]) if one.id in merits else one for one in fused)

@@ -1,7 +1,7 @@
-"""When a fact was first recorded: in the memory that it was imported from, or else here.
+"""The time at which a fact was first recorded, which for an imported fact is the time in the source database.
 
-Ranking uses this, so that a restored memory answers as the original did. Anybody can write `meta`, so the time in it is
-parsed, and can only make a fact older.
+Ranking uses this time, so that a restored database gives the same results as the original. Callers control `meta`, so
+the time in it is validated and can only make a fact older.
 """
 
 from cortex.base import times
@@ -9,15 +9,15 @@ from cortex.memory.model import Fact
 
 _EARLIEST = "1971-01-01T00:00:00.000000Z"
 
-# For a revision aliased `r`.
+# An SQL expression on a revision aliased `r`.
 FIRST_RECORDED = (
     f"min(r.recorded_at, ifnull(max('{_EARLIEST}',"
     " strftime('%Y-%m-%dT%H:%M:%fZ', r.meta ->> '$.imported.recorded_at')), r.recorded_at))"
 )
 
 
-def first_recorded_at(fact: Fact) -> str:
-    """The same for a fact that was read."""
+def get_first_recorded(fact: Fact) -> str:
+    """Compute FIRST_RECORDED for a fact in Python."""
     origin = (fact.meta or {}).get("imported")
     stated = str(origin.get("recorded_at")) if isinstance(origin, dict) else ""
     return min(fact.recorded_at, max(_EARLIEST, stated)) if times.is_stored(stated) else fact.recorded_at

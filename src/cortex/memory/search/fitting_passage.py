@@ -1,16 +1,16 @@
-"""The part of a long fact that fits a question: what a briefing quotes of it, and what the reranker reads."""
+"""The passage of a long fact that matches a query. Briefings quote it, and the reranker reads it."""
 
 from cortex.db.connect import Tx, value
 from cortex.memory.search import passages, snippets
 from cortex.retrieval.index.full_text import Query
 from cortex.retrieval.index.vector_query import VectorHit
 
-# The length of a passage that is found by words.
+# The length of a passage found by full-text matching.
 WORDS_PASSAGE_CHARS = 500
 
 
 def read_passage(tx: Tx, row_id: int, parsed: Query | None, nearest: VectorHit | None) -> str:
-    """The part of a revision that has the words of the question, or else the passage that is nearest in meaning."""
+    """Return the part of a revision that contains the query's words, or else the semantically nearest passage."""
     content = str(value(tx, "SELECT content FROM revision WHERE id = ?", (row_id,)))
     if len(content) <= WORDS_PASSAGE_CHARS:
         return content

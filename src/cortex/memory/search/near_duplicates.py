@@ -1,8 +1,8 @@
-"""What stands near a fact: near duplicates, found by marks without a model, and other values of its slot.
+"""Detection of near duplicates by MinHash marks, without a model, and of conflicting values of a fact key.
 
-Two texts are near duplicates when at least ALIKE of their distinct words are in both. Case does not count, nor do stop
-words and negations; a number is a word like any other. That is a flag and never a merge: "deploy on Fridays" and "do
-not deploy on Fridays" are near duplicates that say opposite things.
+Two texts are near duplicates if they share at least ALIKE of their distinct words. Case, stop words and negations are
+ignored, and numbers count as words. Near duplicates are only flagged and never merged, because "deploy on Fridays" and
+"do not deploy on Fridays" are near duplicates with opposite meanings.
 """
 
 import itertools
@@ -27,125 +27,124 @@ SLOT_VALUES_LOOKED = 100
 
 ALIKE = 0.8
 
-# How many of the smallest hashes of a text's words make its marks, each two neighbours one. With six, one in a hundred
-# of the pairs of texts that have four words in five in common has no mark in common.
+# The number of smallest word hashes that are used. Each adjacent pair forms one mark. With six, 1% of the text pairs
+# that share 80% of their words have no mark in common.
 _MINIMA = 6
-# Texts of fewer words are alike only when their words are the same, so one mark of all of them does.
+# Texts with fewer words match only if all their words are equal, so a single mark is enough.
 _WORDS_MIN = 4
-# A row's mark is the number of its project above that of its words: what another project repeats hides nothing.
+# A stored mark has the project id in its upper bits, so that repeats in another project cannot hide a match.
 _MARK_BITS = 40
 _PROJECT_BITS = 22
-# Fibonacci hashing: the upper bits of a product by 2^64 over the golden ratio.
+# Fibonacci hashing: multiply by 2^64 divided by the golden ratio, and keep the upper bits.
 _SPREAD = 0x9E3779B97F4A7C15
 
 _WORD = re.compile(r"[^\W_]+(?:'t(?![^\W_]))?")
-# What parts words in ASCII, as a space; letters as they are compared.
-_APART = {code: chr(code).lower() if chr(code).isalnum() else " " for code in range(128)}
+# A translation table for ASCII that lowercases letters and turns separators into spaces.
+_ASCII_FOLDING = {code: chr(code).lower() if chr(code).isalnum() else " " for code in range(128)}
 NEGATIONS = frozenset(
     """
     not no never none nor neither nothing nobody nowhere without cannot ain't aren't can't couldn't didn't doesn't
     don't hadn't hasn't haven't isn't mightn't mustn't needn't shan't shouldn't wasn't weren't won't wouldn't
     """.split()  # noqa: SIM905 - a list of quoted words is harder to read
 )
-# The last four are what an apostrophe leaves over.
-_LEFT_OUT = STOP_WORDS | NEGATIONS | {"s", "ll", "re", "ve"}
+# The last four are the remains of contractions.
+_IGNORED_WORDS = STOP_WORDS | NEGATIONS | {"s", "ll", "re", "ve"}
 
 
 class TextFingerprint(NamedTuple):
-    """What a text is compared by: its words, and their marks."""
+    """The words of a text and their marks."""
 
     words: frozenset[str]
     marks: tuple[int, ...]
 
 
 def fingerprint(content: str) -> TextFingerprint:
-    """What `content` is compared by."""
-    found = words(content)
-    return TextFingerprint(found, marks_of(found))
+    distinct = words(content)
+    return TextFingerprint(distinct, marks_of(distinct))
 
 
 def words(content: str) -> frozenset[str]:
-    """The distinct words of a text's first LIKENESS_CHARS characters, as they are compared.
+    """Return the distinct, normalised words in a text's first LIKENESS_CHARS characters.
 
-    Without stop words and negations where anything is left then. Unspaced scripts count by pairs of characters.
+    Stop words and negations are dropped unless nothing else is left. Scripts without spaces use character pairs.
     """
     content = content[: limits.LIKENESS_CHARS]
     if content.isascii() and "'" not in content:
-        found = frozenset(content.translate(_APART).split())  # as below, in a third of the time
-        return found - _LEFT_OUT or found
-    text = plain(content)
-    found = frozenset(_WORD.findall(text))
+        distinct = frozenset(content.translate(_ASCII_FOLDING).split())  # same result as below, three times faster
+        return distinct - _IGNORED_WORDS or distinct
+    text = fold_text(content)
+    distinct = frozenset(_WORD.findall(text))
     pairs = unspaced_grams(text)
     if pairs is not None:
-        found = frozenset(word for word in found if unspaced_grams(word) is None).union(pairs.split(" "))
-    return found - _LEFT_OUT or found
+        distinct = frozenset(word for word in distinct if unspaced_grams(word) is None).union(pairs.split(" "))
+    return distinct - _IGNORED_WORDS or distinct
 
 
-def plain(content: str) -> str:
-    """A text in the letters in which words are compared."""
+def fold_text(content: str) -> str:
+    """Normalise case and apostrophes for comparison."""
     return content.lower() if content.isascii() else content.lower().replace("’", "'")
 
 
 def tokens(content: str) -> Iterator[str]:
-    """The words of a text in their order, each as often as it stands there, stop words and all."""
-    return (found[0] for found in _WORD.finditer(plain(content)))
+    """Yield all words of a text in order, including repeats and stop words."""
+    return (match[0] for match in _WORD.finditer(fold_text(content)))
 
 
 def likeness(one: frozenset[str], other: frozenset[str]) -> float:
-    """The part of the words of two texts that both have (Jaccard)."""
+    """Return the Jaccard similarity of two sets of words."""
     both = len(one & other)
     return both / (len(one) + len(other) - both) if both else 0.0
 
 
 def minhash_marks(content: str) -> tuple[int, ...]:
-    """Numbers of which near duplicates very likely share one: pairs of neighbours among the smallest hashes of words.
+    """Return numbers of which near duplicates very likely share at least one.
 
-    The same on every machine. None for a text without a word.
+    The marks are the same on every machine. A text without words has none.
     """
     return marks_of(words(content))
 
 
-def marks_of(found: frozenset[str]) -> tuple[int, ...]:
-    """The marks of a text with these words."""
-    hashes = sorted(set(map(zlib.crc32, " ".join(found).encode(errors="replace").split(b" ")))) if found else []
+def marks_of(distinct: frozenset[str]) -> tuple[int, ...]:
+    """Return the marks of a set of words."""
+    hashes = sorted(set(map(zlib.crc32, " ".join(distinct).encode(errors="replace").split(b" ")))) if distinct else []
     if len(hashes) < _WORDS_MIN:
-        return (_mark(zlib.crc32(repr(hashes).encode()), len(hashes)),) if hashes else ()
-    least = hashes[:_MINIMA]
-    return tuple(_mark(low, high) for low, high in itertools.pairwise(least))
+        return (_hash_pair(zlib.crc32(repr(hashes).encode()), len(hashes)),) if hashes else ()
+    smallest = hashes[:_MINIMA]
+    return tuple(_hash_pair(low, high) for low, high in itertools.pairwise(smallest))
 
 
-def _mark(one: int, other: int) -> int:
+def _hash_pair(one: int, other: int) -> int:
     return (((one << 32 | other) * _SPREAD) & ((1 << 64) - 1)) >> (64 - _MARK_BITS)
 
 
-def add(tx: Tx, revision_id: int, project_id: int, found: tuple[int, ...]) -> None:
-    """Keep the marks of a revision that was just inserted, among those of the latest."""
-    _add(tx, "likeness_recent", revision_id, project_id, found)
+def add(tx: Tx, revision_id: int, project_id: int, marks: tuple[int, ...]) -> None:
+    """Store the marks of a new revision in the table of recent marks."""
+    _add(tx, "likeness_recent", revision_id, project_id, marks)
 
 
 def flush_recent_marks(tx: Tx) -> None:
-    """Move the marks of the latest revisions to all others, in their order."""
+    """Move the recent marks into the main table, in index order."""
     tx.execute(
         "INSERT OR IGNORE INTO likeness SELECT mark, revision_id FROM likeness_recent ORDER BY mark, revision_id"
     )
     tx.execute("DELETE FROM likeness_recent")
 
 
-def _add(tx: Tx, table: str, revision_id: int, project_id: int, found: tuple[int, ...]) -> None:
-    if found:
-        # A row at a time: for a statement of several rows SQLite makes a savepoint, at which FTS5 flushes its memory.
+def _add(tx: Tx, table: str, revision_id: int, project_id: int, marks: tuple[int, ...]) -> None:
+    if marks:
+        # Insert one row at a time. A multi-row statement opens a savepoint, which makes FTS5 flush its buffer.
         tx.executemany(
             f"INSERT OR IGNORE INTO {table} (mark, revision_id) VALUES (?, ?)",
-            [(_placed(project_id, mark), revision_id) for mark in found],
+            [(_add_project_bits(project_id, mark), revision_id) for mark in marks],
         )
 
 
-def _placed(project_id: int, mark: int) -> int:
+def _add_project_bits(project_id: int, mark: int) -> int:
     return (project_id % (1 << _PROJECT_BITS)) << _MARK_BITS | mark
 
 
 def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
-    """Keep the marks of those of these revisions that are believed and have none."""
+    """Store marks for those of the revisions that are current and have none."""
     rows: list[Any] = tx.execute(
         "SELECT r.id, r.project_id, r.content FROM json_each(?) AS w CROSS JOIN revision AS r ON r.id = w.value"
         " WHERE r.retired_at IS NULL AND NOT EXISTS (SELECT 1 FROM marked AS l WHERE l.revision_id = r.id)",
@@ -157,44 +156,47 @@ def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
 
 
 def remove(tx: Tx, revision_id: int) -> None:
-    """Take out the marks of a revision that is no longer believed, or goes."""
+    """Delete the marks of a retired or deleted revision."""
     tx.execute("DELETE FROM likeness WHERE revision_id = ?", (revision_id,))
     tx.execute("DELETE FROM likeness_recent WHERE revision_id = ?", (revision_id,))
 
 
 def rebuild(tx: Tx) -> None:
-    """Make all marks anew from what is believed."""
+    """Rebuild all marks from the current revisions."""
     tx.execute("DELETE FROM likeness")
     tx.execute("DELETE FROM likeness_recent")
-    believed = tx.execute("SELECT id, project_id, content FROM revision WHERE retired_at IS NULL ORDER BY id")
-    for revision_id, project_id, content in believed:
+    rows = tx.execute("SELECT id, project_id, content FROM revision WHERE retired_at IS NULL ORDER BY id")
+    for revision_id, project_id, content in rows:
         _add(tx, "likeness", revision_id, project_id, minhash_marks(content))
 
 
 def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str]]:
-    """The near duplicates of each fact that `view` shows: most alike first, then the youngest; at most SIMILAR_MAX.
+    """Return up to SIMILAR_MAX visible near duplicates of each fact, most similar first, then newest.
 
-    Of the same project, whatever their type: one statement filed twice is what a flag is for. Only what is still
-    believed is looked at, and looked for, and of many that share a mark only the latest.
+    Near duplicates are in the same project but may have any type. Only current revisions are compared, and only the
+    latest if many share a mark.
     """
-    # A glance at all of them: most facts share no mark with any other.
+    # Check all facts in one query first, since most share no mark with any other.
     named = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
     sharing = {fact_id for (fact_id,) in tx.execute(_SHARING, (named,))}
-    return [_similar(tx, fact, fingerprint(fact.content), view) if fact.id in sharing else [] for fact in facts]
+    return [_rank_similar(tx, fact, fingerprint(fact.content), view) if fact.id in sharing else [] for fact in facts]
 
 
 def similar_to_stored(
-    tx: Tx, fact: Fact, revision_id: int, project_id: int, of: TextFingerprint, view: TimeView
+    tx: Tx, fact: Fact, revision_id: int, project_id: int, text_print: TextFingerprint, view: TimeView
 ) -> list[str]:
-    """As `find_similar`, for a fact that was just stored, or was there already, as this revision."""
-    if not of.marks:
+    """Return the near duplicates of a just-stored fact, whose row id and fingerprint are already known."""
+    if not text_print.marks:
         return []
-    shared: Any = tx.execute(_SHARED[len(of.marks)], (revision_id, *(_placed(project_id, mark) for mark in of.marks)))
-    found = tuple(mark for mark, also in zip(of.marks, shared.fetchone(), strict=True) if also)
-    return _similar(tx, fact, TextFingerprint(of.words, found), view) if found else []
+    shared: Any = tx.execute(
+        _SHARED[len(text_print.marks)],
+        (revision_id, *(_add_project_bits(project_id, mark) for mark in text_print.marks)),
+    )
+    shared_marks = tuple(mark for mark, also in zip(text_print.marks, shared.fetchone(), strict=True) if also)
+    return _rank_similar(tx, fact, TextFingerprint(text_print.words, shared_marks), view) if shared_marks else []
 
 
-# By how many marks a text has: for each of them whether a revision besides this one has it.
+# One query for each number of marks. It tests, per mark, whether another revision has it.
 _SHARED = tuple(
     "SELECT "
     + ", ".join(f"EXISTS (SELECT 1 FROM marked WHERE mark = ?{at} AND revision_id <> ?1)" for at in range(2, count + 2))
@@ -208,36 +210,36 @@ _SHARING = (
 )
 
 
-def _similar(tx: Tx, fact: Fact, of: TextFingerprint, view: TimeView) -> list[str]:
+def _rank_similar(tx: Tx, fact: Fact, text_print: TextFingerprint, view: TimeView) -> list[str]:
     project_id = projects.find_number(tx, fact.project)
-    own, found = of
-    if project_id is None or not found:
+    own_words, marks = text_print
+    if project_id is None or not marks:
         return []
     visible, bindings = view.condition()
-    # One row at a time: SQLite takes longer to begin one statement over all than to run these.
+    # Read one row at a time. Preparing a single statement for all rows would take longer.
     read = (
         "SELECT r.content, r.fact_id FROM revision AS r WHERE r.id = :row_id AND r.fact_id <> :fact_id"
         f" AND r.project_id = :project_id AND {visible}"
     )
     bindings |= {"fact_id": fact.id, "project_id": project_id}
     scored: list[tuple[float, str]] = []
-    for row_id in _candidates(tx, project_id, found):
+    for row_id in _list_candidates(tx, project_id, marks):
         bindings["row_id"] = row_id
         row: Any = tx.execute(read, bindings).fetchone()
         if row is not None:
-            scored.append((likeness(own, words(row[0])), row[1]))
+            scored.append((likeness(own_words, words(row[0])), row[1]))
     return [fact_id for score, fact_id in sorted(scored, reverse=True) if score >= ALIKE][:SIMILAR_MAX]
 
 
-def _candidates(tx: Tx, project_id: int, found: tuple[int, ...]) -> list[int]:
-    """Revisions that share marks, those that share most first; of each mark the latest.
+def _list_candidates(tx: Tx, project_id: int, marks: tuple[int, ...]) -> list[int]:
+    """Return the revisions that share marks, most shared first.
 
-    So what is in every other text costs no more.
+    Only the latest rows of each mark are read, so very common marks cost no extra time.
     """
     hits: Counter[int] = Counter()
-    for mark in found:
-        hits.update(row[0] for row in tx.execute(_LATEST, (_placed(project_id, mark),)))
-    # One mark in common is chance as a rule: of those only the latest are worth reading.
+    for mark in marks:
+        hits.update(row[0] for row in tx.execute(_LATEST, (_add_project_bits(project_id, mark),)))
+    # A single shared mark is usually chance, so only the latest such rows are worth reading.
     several = sorted((row_id for row_id in hits if hits[row_id] > 1), key=lambda row_id: (-hits[row_id], -row_id))
     once = sorted((row_id for row_id in hits if hits[row_id] == 1), reverse=True)[:LIKENESS_CHANCES]
     return [*several, *once][: limits.LIKENESS_CANDIDATES]
@@ -247,11 +249,11 @@ _LATEST = f"SELECT revision_id FROM marked WHERE mark = ? ORDER BY revision_id D
 
 
 def find_contradicting(tx: Tx, fact: Fact, known_at: str | None = None) -> list[str]:
-    """Other facts believed at `known_at` that say something else of the same slot for a time that `fact` speaks of too.
+    """Return the facts, as known at `known_at`, that give the same key another value for an overlapping time.
 
-    By their times as stated, before the slot gives each the time until the next: so a value that a newer one replaced
-    is among them until it is retracted or its `valid_until` is set. The latest first, at most CONTRADICTS_MAX, out of
-    the last SLOT_VALUES_LOOKED values.
+    The stated validity is compared, not the time until the key's next value. A replaced value is therefore included
+    until it is retracted or its `valid_until` is set. The result is latest first, with at most CONTRADICTS_MAX of the
+    last SLOT_VALUES_LOOKED values.
     """
     if fact.key is None:
         return []

@@ -1,102 +1,102 @@
-"""Parting long texts into passages that an embedder can read whole, each of which knows the heading it stands under."""
+"""Splitting of long texts into passages that fit an embedder's input, each with the text's heading."""
 
 import re
 
-# What an embedder reads at a time.
+# The size of an embedder's input.
 PASSAGE_CHARS = 900
 PASSAGES_MAX = 1_200
 HEADING_CHARS_MAX = 200
 
 Span = tuple[int, int]
 
-_INK = re.compile(r"\S")
-# At most three closing marks: an open repetition would make long runs of them quadratic.
+_NON_SPACE = re.compile(r"\S")
+# At most three closing marks are matched, because unbounded repetition would be quadratic on long runs.
 _PARAGRAPH = re.compile(r"\n[^\S\n]*\n")
 _SENTENCE = re.compile(r"[.!?…][\"'”’»)\]]{0,3}\s|[。！？]|\n")
 _SPACE = re.compile(r"\s")
-# A paragraph or sentence that ends sooner than this part of a passage does not end it.
+# A paragraph or sentence boundary in the first third of a passage does not end it.
 _LEAST_PART = 3
 
-_MARKED = re.compile(r"\s*#{1,6}[ \t]([^\n]*)\n")
+_MARKDOWN_HEADING = re.compile(r"\s*#{1,6}[ \t]([^\n]*)\n")
 _HEADINGS_MAX = 6
 
 
 def passages(content: str) -> list[Span]:
-    """[start, end) of each passage, in characters, in order: every character that is no space is in exactly one.
+    """Return the character range [start, end) of each passage. Every non-space character is in exactly one.
 
-    A text of at most PASSAGE_CHARS is one passage. A longer one is cut where paragraphs end, else sentences or lines,
-    else at a space, else anywhere, into passages of at most PASSAGE_CHARS without spaces around them; where that came
-    to more than PASSAGES_MAX, into longer ones.
+    A longer text than PASSAGE_CHARS is cut at paragraph ends if possible, then at sentence or line ends, then at
+    spaces, and otherwise anywhere. Passages are trimmed. If there would be more than PASSAGES_MAX, they are made
+    longer.
     """
     if len(content) <= PASSAGE_CHARS:
         return [(0, len(content))]
     size = PASSAGE_CHARS
-    while (found := _cut(content, size)) is None:
+    while (spans := _cut(content, size)) is None:
         size += size // 4
-    return found
+    return spans
 
 
 def text(content: str, span: Span) -> str:
-    """What is embedded of a passage: its text, under the heading of the whole where it does not begin with that."""
+    """Return the text to embed for a passage. A later passage is prefixed with the text's heading."""
     start, end = span
-    named = heading(content) if start > 0 else ""
+    title = heading(content) if start > 0 else ""
     passage = content[start:end]
-    return f"{named}: {passage}" if named and not passage.startswith(named) else passage
+    return f"{title}: {passage}" if title and not passage.startswith(title) else passage
 
 
 def heading(content: str) -> str:
-    """The headings with which a text begins, as `Guide > Set-up`; empty where there are none or they are long.
+    """Return a text's leading headings as `Guide > Set-up`, or "" if there are none or they are too long.
 
-    Imported sections begin with `Guide > Set-up:` and a blank line, or are one line `Guide > Set-up: text`; other texts
-    may begin with headings marked by `#`.
+    Imported sections start with `Guide > Set-up:` and a blank line, or are a single line `Guide > Set-up: text`. Other
+    texts may start with Markdown headings.
     """
-    # Room for blanks and marks round headings that are just short enough.
+    # Allow for the spaces and markup around headings that are just within the limit.
     start = content[: 4 * HEADING_CHARS_MAX].lstrip()
-    named = _marked(start) if start.startswith("#") else _path(start)
-    return named if len(named) <= HEADING_CHARS_MAX else ""
+    title = _parse_markdown_headings(start) if start.startswith("#") else _parse_heading_path(start)
+    return title if len(title) <= HEADING_CHARS_MAX else ""
 
 
-def _marked(start: str) -> str:
+def _parse_markdown_headings(start: str) -> str:
     names: list[str] = []
     at = 0
-    while len(names) < _HEADINGS_MAX and (found := _MARKED.match(start, at)):
-        names.append(found[1].strip(" \t#"))
-        at = found.end()
+    while len(names) < _HEADINGS_MAX and (match := _MARKDOWN_HEADING.match(start, at)):
+        names.append(match[1].strip(" \t#"))
+        at = match.end()
     return " > ".join(name for name in names if name)
 
 
-def _path(start: str) -> str:
+def _parse_heading_path(start: str) -> str:
     line, _, rest = start.partition("\n")
     following, ended, _ = rest.partition("\n")
     if line.rstrip().endswith(":") and ended and not following.strip():
         return line.rstrip()[:-1]
-    named, colon, _ = line.partition(": ")
-    return named if colon and " > " in named else ""
+    title, colon, _ = line.partition(": ")
+    return title if colon and " > " in title else ""
 
 
 def _cut(content: str, size: int) -> list[Span] | None:
-    """Passages of at most `size` characters, or None for more than PASSAGES_MAX."""
+    """Split into passages of at most `size` characters, or return None if that gives more than PASSAGES_MAX."""
     spans: list[Span] = []
-    ink = _INK.search(content)
-    while ink is not None:
+    next_char = _NON_SPACE.search(content)
+    while next_char is not None:
         if len(spans) == PASSAGES_MAX:
             return None
-        start = ink.start()
-        end = _end(content, start, size)
+        start = next_char.start()
+        end = _find_end(content, start, size)
         spans.append((start, start + len(content[start:end].rstrip())))
-        ink = _INK.search(content, end)
+        next_char = _NON_SPACE.search(content, end)
     return spans
 
 
-def _end(content: str, start: int, size: int) -> int:
-    left = len(content) - start
-    if left <= size:
+def _find_end(content: str, start: int, size: int) -> int:
+    remaining = len(content) - start
+    if remaining <= size:
         return len(content)
-    least = size // _LEAST_PART
-    # The last passage is no scrap either.
-    most = min(start + size, len(content) - least)
-    for boundary, soonest in ((_PARAGRAPH, start + least), (_SENTENCE, start + least), (_SPACE, start)):
-        ends = [found.end() for found in boundary.finditer(content, soonest, most)]
+    length_min = size // _LEAST_PART
+    # Leave enough text so that the last passage is not tiny.
+    end_max = min(start + size, len(content) - length_min)
+    for boundary, soonest in ((_PARAGRAPH, start + length_min), (_SENTENCE, start + length_min), (_SPACE, start)):
+        ends = [match.end() for match in boundary.finditer(content, soonest, end_max)]
         if ends:
             return ends[-1]
-    return most
+    return end_max

@@ -1,8 +1,8 @@
 """Ranking for a query with a time phrase: facts on its subject that are dated inside the period come first.
 
-The period is never a filter. It is searched a second time by itself, so its facts are found however many others match.
-Fused scores are stretched between the best and the 100th result, which says little where hundreds of facts share the
-subject. So a fact's lift depends on its relevance: its BM25 and cosine as shares of the best ones.
+The period is never a filter. It gets a second search of its own, so its facts are found however many others match.
+Fused scores are stretched between the best and the 100th result, which says little if hundreds of facts share the
+subject. A fact's lift therefore depends on its relevance: its BM25 and cosine as fractions of the best ones.
 """
 
 import json
@@ -27,15 +27,15 @@ from cortex.retrieval.index import full_text, spellings
 from cortex.retrieval.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
 from cortex.retrieval.index.vector_query import VectorFilter
 
-# Bonuses to a fact's relevance. A fact whose text names the time gets more than one that is dated then, unless
-# the question is about the past: "we deploy on Monday", but "what did we decide on Monday".
+# Bonuses added to a fact's relevance. A text that names the time ("we deploy on Monday") beats a fact dated then,
+# unless the query is about the past ("what did we decide on Monday").
 DATED = 0.6
 DATED_IN_PRESENT = 0.25
 NAMED = 0.9
 NAMED_IN_PAST = 0.2
-# The lift starts at the first relevance and is complete at the second.
+# The lift starts at the first relevance value and reaches full strength at the second.
 RELEVANT_FROM, RELEVANT = 0.33, 0.48
-# The least relevance of a fact that has every word of the subject.
+# The minimum relevance of a fact that contains every word of the subject.
 ALL_WORDS = 0.7
 # The weight of the cosine for a fact that matches only semantically.
 MEANING_ALONE = 0.95
@@ -73,14 +73,14 @@ class PeriodSearch:
 
 
 def find_subject(phrase: TimePhrase) -> list[str]:
-    """The words that say what a query is about; none for "what happened yesterday"."""
+    """Return the words that name the query's subject. "What happened yesterday" has none."""
     return [word for word in session_languages.find_subject(phrase.rest) if word not in _FRAMING][:SUBJECT_WORDS_MAX]
 
 
 def choose_words(query: str, phrase: TimePhrase | None) -> str:
     """Return the text to search for: the query without its time phrase, unless that leaves no subject.
 
-    An opening such as "what did we decide about" goes too. It would find every decision, whatever its subject.
+    An opening such as "what did we decide about" is removed too, because it would match every decision.
     """
     if phrase is None or not find_subject(phrase):
         return query
@@ -90,11 +90,11 @@ def choose_words(query: str, phrase: TimePhrase | None) -> str:
 
 
 def choose_reading(tx: Tx, phrase: TimePhrase | None, filters: lookup.Filters, view: TimeView) -> TimePhrase | None:
-    """Settle which period "in October" means: the latest with a fact on the subject, else the latest with any fact."""
+    """Resolve an ambiguous period such as "in October" to the latest with a fact on the subject, or with any fact."""
     if phrase is None or not phrase.others:
         return phrase
     readings = [(phrase.since, phrase.until), *phrase.others]
-    narrow, given = structs.replace(filters, sessions="with").condition()
+    narrow, params = structs.replace(filters, sessions="with").condition()
     visible, bindings = view.condition()
     inside = " OR ".join(f"(r.valid_from >= '{since}' AND r.valid_from < '{until}')" for since, until in readings)
     sql = f"SELECT max(r.valid_from) {lookup.FROM} WHERE ({inside}) AND {narrow} AND {visible}"
@@ -102,14 +102,14 @@ def choose_reading(tx: Tx, phrase: TimePhrase | None, filters: lookup.Filters, v
     latest = None
     if subject is not None:
         matching = f"{sql} AND r.id IN (SELECT rowid FROM revision_fts WHERE revision_fts MATCH :match)"
-        latest = value(tx, matching, {**given, **bindings, "match": subject.expression(full_text.FACTS)})
-    latest = latest or value(tx, sql, {**given, **bindings})
+        latest = value(tx, matching, {**params, **bindings, "match": subject.expression(full_text.FACTS)})
+    latest = latest or value(tx, sql, {**params, **bindings})
     since, until = next((one for one in readings if one[0] <= str(latest) < one[1]), readings[0])
     return phrase._replace(since=since, until=until, others=())
 
 
 def describe_period(phrase: TimePhrase) -> Period:
-    """The period for a result, labelled in the time zone in which it was understood."""
+    """Return the period for a response, labelled in the local time zone."""
     last = times.later(phrase.until, seconds=-1e-6)
     end = f"{times.parse(last).astimezone():%Y-%m-%d %H:%M}".removesuffix(" 23:59")
     if phrase.since == EARLIEST:
@@ -122,8 +122,8 @@ def describe_period(phrase: TimePhrase) -> Period:
 def find_lifts(
     search: PeriodSearch, lists: Lists, fusion: Fusion, nearness: Relevance
 ) -> tuple[dict[int, float], Relevance]:
-    """Add the period's facts to `lists`. Return what to add to the scores, and how near the results are with them."""
-    named = _find_naming(search)
+    """Add the period's facts to `lists`. Return the score lifts, and the results' closeness including those facts."""
+    named = _find_time_mentions(search)
     if subject := find_subject(search.phrase):
         targets = _choose_targets(search, lists, subject, named)
         nearness = "far" if named and nearness == "none" else nearness
@@ -133,7 +133,7 @@ def find_lifts(
         targets |= {row: max(target, targets.get(row, target)) for row, target in _list_period(search).items()}
         nearness = "close" if targets else nearness
     plain = fuse(lists, fusion, weights=search.weights)
-    # A single list keeps its own scores, which do not end at 1.
+    # A single list keeps its own scores, which are not limited to 1.
     scale = max(plain[0].score, BM25_MIN) if plain and len(lists) == 1 else 1.0
     scores = {one.id: one.score for one in plain}
     lifts = {row: (target * scale - scores.get(row, 0.0)) * way for row, (target, way) in targets.items()}
@@ -143,13 +143,15 @@ def find_lifts(
 def _choose_targets(
     search: PeriodSearch, lists: Lists, subject: list[str], named: Mapping[int, float]
 ) -> dict[int, tuple[float, float]]:
-    """For each fact to lift, its target score where the best result has 1, and the share of the way that it goes."""
+    """Map each fact to its target score (the best result has 1) and the fraction of the gap that it closes."""
     phrase, bonus = search.phrase, _choose_named_bonus(search.phrase)
     inside = _limit_to_period(search, with_later_turns="text-window" in lists or "vector-window" in lists)
     _extend(lists, search.read_lists(inside, None), search.depth)
     if named:
         _extend(
-            lists, search.read_lists(_add_condition(search.narrow, _AMONG, rows=_ids(named)), [*named]), search.depth
+            lists,
+            search.read_lists(_add_condition(search.narrow, _AMONG, rows=_encode_ids(named)), [*named]),
+            search.depth,
         )
     dates = _read_dates(search.tx, inside, {row for ranked in lists.values() for row, _ in ranked})
     relevance = _measure_relevance(search, lists, subject, dates.keys() | named.keys())
@@ -160,7 +162,7 @@ def _choose_targets(
     }
     words_weight = search.weights["text"] if "vector" in lists else 1.0
     for row, share in named.items():
-        # At least what the words of the whole query give it.
+        # The fact gets at least its full-text score for the entire query.
         floor = (share * words_weight, 1.0)
         lifted = (relevance[row] + bonus, _ramp(relevance[row]))
         targets[row] = max(floor, lifted, targets.get(row, floor), key=lambda target: target[0] * target[1])
@@ -168,7 +170,7 @@ def _choose_targets(
 
 
 def add_lifts(fused: list[Fused], lifts: Mapping[int, float]) -> list[Fused]:
-    """The results in their new order."""
+    """Add the lifts to the scores, and sort the results again."""
     if not lifts:
         return fused
     scores = dict.fromkeys(lifts, 0.0) | {one.id: one.score for one in fused}
@@ -177,7 +179,7 @@ def add_lifts(fused: list[Fused], lifts: Mapping[int, float]) -> list[Fused]:
 
 
 def weigh_across_files(phrase: TimePhrase, fact: Fact, fit: float) -> float:
-    """Raise a measure of fit by which the results of two files are merged, as each file raised its own scores."""
+    """Add the period bonus to the measure that merges two databases' results, as each did for its own scores."""
     bonus = _choose_dated_bonus(phrase) * phrase.covers(fact.valid_from)
     if names_time(phrase, fact.content):
         bonus = max(bonus, _choose_named_bonus(phrase))
@@ -185,7 +187,7 @@ def weigh_across_files(phrase: TimePhrase, fact: Fact, fit: float) -> float:
 
 
 def names_time(phrase: TimePhrase, text: str) -> bool:
-    """Whether a text spells out the time of a phrase."""
+    """Check whether a text spells out the time of a phrase."""
     spelled = ("(?-i:May)" if spelling == "may" else re.escape(spelling) for spelling in phrase.spellings)
     return re.search(rf"\b(?:{'|'.join(spelled)})s?\b", text, re.IGNORECASE) is not None
 
@@ -208,7 +210,7 @@ def _ramp(relevance: float) -> float:
 _AMONG = "r.id IN (SELECT value FROM json_each(:rows))"
 
 
-def _ids(rows: Collection[int]) -> str:
+def _encode_ids(rows: Collection[int]) -> str:
     return json.dumps(list(rows))
 
 
@@ -228,7 +230,7 @@ def _limit_to_period(search: PeriodSearch, *, with_later_turns: bool) -> VectorF
 
 
 def _list_period(search: PeriodSearch) -> dict[int, tuple[float, float]]:
-    """The targets for a query without a subject: the period's facts, the latest first; decisions first if asked for."""
+    """Return the targets for a query without a subject: the period's facts, latest first, or decisions if asked for."""
     inside = _limit_to_period(search, with_later_turns=False)
     asks_for_decisions = not _DECIDING.isdisjoint(re.findall(r"\w+", search.phrase.rest.lower()))
     rows: list[Any] = search.tx.execute(
@@ -239,18 +241,18 @@ def _list_period(search: PeriodSearch) -> dict[int, tuple[float, float]]:
     return {row: (1 + DATED - place / (4 * search.depth), 1.0) for place, (row,) in enumerate(rows)}
 
 
-def _find_naming(search: PeriodSearch) -> dict[int, float]:
-    """Facts whose text names the time, with their share of the best BM25 for the whole query."""
+def _find_time_mentions(search: PeriodSearch) -> dict[int, float]:
+    """Return the facts whose text names the time, each with its fraction of the best BM25 for the entire query."""
     tx, narrow = search.tx, search.narrow
-    whole = spellings.parse_search(tx, search.query, narrow.projects)
+    full_query = spellings.parse_search(tx, search.query, narrow.projects)
     quoted = ('"' + " ".join(re.findall(r"[^\W_]+", spelling)) + '"' for spelling in search.phrase.spellings)
-    if whole is None:
+    if full_query is None:
         return {}
-    naming = structs.replace(whole, words=" OR ".join(quoted)).expression(full_text.FACTS)
+    naming = structs.replace(full_query, words=" OR ".join(quoted)).expression(full_text.FACTS)
     if value(tx, "SELECT 1 FROM revision_fts WHERE revision_fts MATCH ? LIMIT 1", (naming,)) is None:
         return {}
-    ranked = dict(rank_by_text(tx, whole, full_text.FACTS, narrow, search.depth))
-    # The index ignores case, and "may" is mostly a verb.
+    ranked = dict(rank_by_text(tx, full_query, full_text.FACTS, narrow, search.depth))
+    # The index ignores case, and lowercase "may" is usually a verb.
     is_may = " AND instr(content, 'May')" if "may" in search.phrase.spellings else ""
     rows = _match_among(tx, naming, ranked, is_may)
     best = max(ranked.values(), default=0.0)
@@ -260,17 +262,17 @@ def _find_naming(search: PeriodSearch) -> dict[int, float]:
 def _match_among(tx: Tx, expression: str, rows: Collection[int], condition: str = "") -> set[int]:
     # The plus keeps FTS5 from running the query once for each row.
     sql = "SELECT rowid FROM revision_fts WHERE revision_fts MATCH ? AND +rowid IN (SELECT value FROM json_each(?))"
-    found: Any = tx.execute(sql + condition, (expression, _ids(rows)))
-    return {row for (row,) in found}
+    matches: Any = tx.execute(sql + condition, (expression, _encode_ids(rows)))
+    return {row for (row,) in matches}
 
 
 def _extend(lists: Lists, more: Lists, depth: int) -> None:
-    """Put further results into the lists, behind those that count for the fusion."""
+    """Merge more results into the lists, ranked behind those that count for the fusion."""
     for name, ranked in lists.items():
-        known = dict(ranked)
-        # BM25 that is computed among the results of one filter is higher for a narrower one.
-        most = ranked[-1][1] if len(ranked) >= depth and name.startswith("text") else float("inf")
-        added = [(row, min(score, most)) for row, score in more[name] if row not in known]
+        existing = dict(ranked)
+        # BM25 computed within a filter is higher for a narrower filter, so cap it.
+        score_max = ranked[-1][1] if len(ranked) >= depth and name.startswith("text") else float("inf")
+        added = [(row, min(score, score_max)) for row, score in more[name] if row not in existing]
         lists[name] = sorted([*ranked, *added], key=lambda one: -one[1])
 
 
@@ -279,12 +281,12 @@ def _read_dates(tx: Tx, inside: VectorFilter, rows: Collection[int]) -> dict[int
         "SELECT r.id, r.valid_from FROM json_each(:rows) AS j CROSS JOIN revision AS r ON r.id = j.value"
         f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {inside.sql}"
     )
-    found: Any = tx.execute(sql, {**inside.bindings, "rows": _ids(rows)})
-    return dict(found)
+    dates: Any = tx.execute(sql, {**inside.bindings, "rows": _encode_ids(rows)})
+    return dict(dates)
 
 
 def _measure_relevance(search: PeriodSearch, lists: Lists, subject: list[str], rows: set[int]) -> dict[int, float]:
-    """How well each row fits the query without its phrase, from 0 to 1."""
+    """Score each row against the query without its time phrase, from 0 to 1."""
     shares = {
         name: {row: max(0.0, score) / ranked[0][1] for row, score in ranked}
         for name, ranked in lists.items()
@@ -293,17 +295,17 @@ def _measure_relevance(search: PeriodSearch, lists: Lists, subject: list[str], r
     kinds: list[ListName] = [kind for kind in ("text", "vector") if kind in lists]
     words = (spellings.parse_search(search.tx, word, search.narrow.projects) for word in subject)
     results = {row for ranked in lists.values() for row, _ in ranked}
-    # A word that no result has tells nothing about any of them.
+    # Ignore words that no result contains, since they cannot distinguish between results.
     having = [
-        found
+        word_rows
         for word in words
-        if word and (found := _match_among(search.tx, word.expression(full_text.FACTS), results))
+        if word and (word_rows := _match_among(search.tx, word.expression(full_text.FACTS), results))
     ]
     relevance = {}
     for row in rows:
         best = {kind: max(shares.get(name, {}).get(row, 0.0) for name in lists if kind in name) for kind in kinds}
         mixed = sum(search.weights[kind] * best[kind] for kind in kinds) / sum(search.weights[kind] for kind in kinds)
         mixed = max(mixed, MEANING_ALONE * best.get("vector", 0.0))
-        least = ALL_WORDS * (sum(row in found for found in having) / max(1, len(having))) ** 2
-        relevance[row] = least + (1 - least) * mixed
+        floor = ALL_WORDS * (sum(row in word_rows for word_rows in having) / max(1, len(having))) ** 2
+        relevance[row] = floor + (1 - floor) * mixed
     return relevance

@@ -1,4 +1,4 @@
-"""The ranked lists of a search, by words and by vectors, with every filter inside."""
+"""The full-text and vector rankings of a search. Filters are applied inside each list."""
 
 from dataclasses import dataclass, field
 from itertools import islice, takewhile
@@ -16,7 +16,7 @@ from cortex.retrieval.index.vector_store import PASSAGE, WINDOW
 
 @dataclass
 class ListReader:
-    """Reads the lists of one query. It keeps each fact's nearest passage, and what follows the last list of vectors."""
+    """A reader of one query's lists. It also records each fact's nearest passage and the spare vector results."""
 
     tx: Tx
     parsed: full_text.Query | None
@@ -29,7 +29,7 @@ class ListReader:
     spare: Ranked = ()
 
     def read(self, narrow: VectorFilter, among: list[int] | None = None) -> dict[ListName, Ranked]:
-        """The best results that pass `narrow`. `among` lists their rows, if those are few and known."""
+        """Return the best results that pass `narrow`. `among` lists the candidate rows, if they are few and known."""
         tx, depth = self.tx, self.depth
         lists: dict[ListName, Ranked] = {}
         if self.has_words:
@@ -46,7 +46,7 @@ class ListReader:
 
 
 def scores(near: list[VectorHit]) -> Ranked:
-    """Rows and cosines."""
+    """Convert vector hits to (row id, cosine) pairs."""
     return [(one.revision_id, one.cosine) for one in near]
 
 
@@ -59,7 +59,7 @@ def rank_by_text(
     *,
     facts_alone: bool = False,
 ) -> Ranked:
-    """Row numbers and scores of the best `depth`, best first."""
+    """Return the row ids and scores of the best `depth` full-text matches, best first."""
     if parsed is None:
         return []
     if narrow.apart:
@@ -67,7 +67,7 @@ def rank_by_text(
     if facts_alone and (facts := scoped_bm25.count_facts_among_sessions(tx)) is not None:
         return scoped_bm25.rank_among(tx, parsed, index, narrow, facts)[:depth]
     merged = change_order.is_merged(tx)
-    # CROSS JOIN keeps the index as the outer loop: rows come best first, and reading stops at the last that passes.
+    # CROSS JOIN keeps the index as the outer loop, so rows come best first and reading stops at the limit.
     rows: Any = tx.execute(
         f"SELECT f.rank, {'r.rev' if merged else 'r.id'}, r.id"
         f" FROM {index.table} AS f CROSS JOIN revision AS r ON r.id = f.rowid"
@@ -77,6 +77,6 @@ def rank_by_text(
         {**narrow.bindings, "match": parsed.expression(index), "limit": depth + merged * change_order.TIES_MAX},
     )
     best = list(islice(rows, depth))
-    # In a merged file, rows that tie with the last come in another order on each node.
+    # In a merged database each node orders ties differently, so read all rows that tie with the last.
     best += takewhile(lambda row: row[0] == best[-1][0], rows)
     return [(row_id, -rank) for rank, _, row_id in sorted(best)[:depth]]

@@ -1,7 +1,8 @@
-"""The floor of relevance: whether anything that a search found is close to the question.
+"""The relevance floor, which decides whether any search result is close to the query.
 
-Some fact is always the nearest one. The cosines of nonsense and of hard paraphrases overlap, so there are two steps:
-below the lower nothing is returned, below the higher the results come with a warning. A shared word is never dropped.
+Some fact is always the nearest. The cosines of nonsense and of hard paraphrases overlap, so there are two thresholds.
+Below the lower one nothing is returned, and below the higher one results come with a warning. Full-text matches are
+never dropped.
 """
 
 from collections.abc import Mapping
@@ -16,12 +17,12 @@ Relevance: TypeAlias = Literal["close", "far", "none"]
 
 FAR_NOTE = "nothing close; these are only the nearest facts"
 
-# How many of the best results by words are read to count the words of the question in them.
-_READ = 3
+# The number of top full-text results that are checked for the query's words.
+_CHECKED_RESULTS = 3
 
 
 class Floor(NamedTuple):
-    """Cosines of one model: what the best result needs to be returned at all, and to be called close."""
+    """A model's thresholds: the cosines that the best result needs to be returned, and to count as close."""
 
     found_from: float
     close_from: float
@@ -30,7 +31,7 @@ class Floor(NamedTuple):
 def judge_relevance(
     tx: Tx, lists: Mapping[ListName, Ranked], parsed: Query | None, floor: Floor | None, *, understood: bool
 ) -> Relevance:
-    """How near the best results of a hybrid search are. A cosine alone counts only if the model `understood`."""
+    """Judge how close a hybrid search's best results are. A cosine alone counts only if `understood` is true."""
     if floor is None or "vector" not in lists:
         return "close"
     shares_words = bool(lists["text"] or lists.get("text-window"))
@@ -40,7 +41,7 @@ def judge_relevance(
     if parsed is None or not shares_words:
         return "far" if cosine >= floor.found_from else "none"
     matcher = snippets.Matcher(tx, parsed)
-    for row_id, _ in lists["text"][:_READ]:
+    for row_id, _ in lists["text"][:_CHECKED_RESULTS]:
         text = value(tx, "SELECT labels || ' ' || content FROM revision_text WHERE id = ?", (row_id,))
         if matcher.has_most_words(str(text)) or not _has_vector(tx, row_id):
             return "close"

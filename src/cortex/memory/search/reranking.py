@@ -1,4 +1,4 @@
-"""The deep mode: a cross-encoder reads the question together with each of the best results, and reorders them."""
+"""Reranking for the deep mode: a cross-encoder scores each top result together with the query."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
@@ -7,20 +7,20 @@ from cortex.db.connect import Tx, value
 from cortex.retrieval.index.fuse import Fused
 
 RERANKED = 12
-# What one unit of the model's logit adds to a score.
+# The score added per unit of the model's logit.
 LOGIT_WEIGHT = 0.10
-# How much of the turn before is read with a turn.
+# The characters of the previous turn that are read with a turn.
 TURN_BEFORE_CHARS = 80
-# The time of the model grows with what it reads.
+# Texts are truncated, because the model's time grows with their length.
 TEXT_CHARS = 320
 FIRST_LINE_CHARS = 80
 
-# The logit of each text as an answer to the question.
+# Returns the logit of each text as an answer to the query.
 ScoreTexts: TypeAlias = Callable[[str, Sequence[str]], list[float]]
 
 
 def reorder(tx: Tx, fused: list[Fused], texts: Mapping[int, str], question: str, score: ScoreTexts) -> list[Fused]:
-    """`fused` with its first results, whose `texts` are given, in their new order."""
+    """Reorder the first results of `fused`, which are those in `texts`, by the model's scores."""
     best = fused[: len(texts)]
     if len(best) < 2:
         return fused
@@ -28,7 +28,7 @@ def reorder(tx: Tx, fused: list[Fused], texts: Mapping[int, str], question: str,
         question,
         [_read_turn_before(tx, one.id) + _add_first_line(tx, one.id, texts[one.id])[:TEXT_CHARS] for one in best],
     )
-    # Counted from the lowest, so that none falls behind the results that the model did not read.
+    # Measure from the lowest logit, so that no result drops below those that the model did not read.
     lowest = min(logits)
     scored = [
         Fused(one.id, one.score + LOGIT_WEIGHT * (logit - lowest)) for one, logit in zip(best, logits, strict=True)
@@ -37,7 +37,7 @@ def reorder(tx: Tx, fused: list[Fused], texts: Mapping[int, str], question: str,
 
 
 def _add_first_line(tx: Tx, row_id: int, passage: str) -> str:
-    """A passage from the middle of a text, after the start of its first line: a heading, a speaker or a signature."""
+    """Prefix a mid-text passage with the start of the first line, which is often a heading, speaker or signature."""
     if not passage.startswith("…"):
         return passage
     start = str(value(tx, "SELECT substr(content, 1, ?) FROM revision WHERE id = ?", (FIRST_LINE_CHARS, row_id)))

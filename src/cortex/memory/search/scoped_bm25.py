@@ -1,10 +1,9 @@
-"""Ranking by words for callers who see some projects alone: BM25 from what those projects hold.
+"""BM25 computed from a subset of projects, for callers with limited project access.
 
-SQLite's own bm25 counts how often a word stands in the whole index, and every score would tell that: whether projects
-beyond the caller's reach speak of something. Here a word is as rare as it is in the searched projects, and a row's
-length is compared with the other matches there.
+SQLite's bm25 counts words over the entire index, so its scores would reveal what inaccessible projects mention. Here a
+word's rarity comes from the searched projects only, and a row's length is compared with the other matches there.
 
-The same serves a small memory with many kept sessions, which make the very words that people ask by look common.
+The same code serves small databases with many saved sessions, which make common query words look frequent.
 """
 
 import json
@@ -26,7 +25,7 @@ SEEN_WORDS_MAX = 1_000
 SMALL_FILE_ROWS = 5_000
 SESSIONS_ONE_IN = 10
 
-# As SQLite has them.
+# The BM25 parameters k1 and b, and the minimum IDF, as in SQLite.
 _SATURATION, _BY_LENGTH, _RARITY_MIN = 1.2, 0.75, 1e-6
 
 _OR = " OR "
@@ -35,8 +34,8 @@ _ready: WeakSet[Tx] = WeakSet()
 
 
 def ranked(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, depth: int, *, facts_alone: bool) -> Ranked:
-    """Row numbers and scores of the best `depth`, best first. With `facts_alone`, `narrow` leaves out kept sessions."""
-    assert narrow.projects, "who sees some projects is asked for those"
+    """Return the row ids and scores of the best `depth` matches. `facts_alone` excludes saved sessions' counts."""
+    assert narrow.projects, "a caller with limited access searches specific projects"
     counter = WordCounter(tx, index, narrow.projects)
     counts = counter.count_phrases(parsed.words.split(_OR))
     if facts_alone and counter.rows <= SMALL_FILE_ROWS and (sessions := _find_sessions(tx, narrow.projects)):
@@ -60,42 +59,42 @@ def _find_sessions(tx: Tx, projects: tuple[int, ...]) -> set[int]:
 
 
 def _leave_out(phrase: PhraseCounts, rows: set[int]) -> PhraseCounts:
-    kept = {row: count for row, count in phrase.by_row.items() if row not in rows}
-    return PhraseCounts(kept, phrase.rows - len(phrase.by_row) + len(kept))
+    remaining = {row: count for row, count in phrase.by_row.items() if row not in rows}
+    return PhraseCounts(remaining, phrase.rows - len(phrase.by_row) + len(remaining))
 
 
 def _take_passing(tx: Tx, rows: list[int], narrow: VectorFilter, depth: int) -> list[int]:
-    """The first `depth` rows that pass `narrow`. Most do, so the filter seldom sees more than those."""
+    """Return the first `depth` rows that pass `narrow`. Most rows pass, so few extra ones are checked."""
     passing: list[int] = []
     start, size = 0, depth
     while start < len(rows) and len(passing) < depth:
-        some = rows[start : start + size]
-        found: Any = tx.execute(
+        batch = rows[start : start + size]
+        matches: Any = tx.execute(
             "SELECT r.id FROM json_each(:rows) AS j CROSS JOIN revision AS r ON r.id = j.value"
             f" CROSS JOIN project AS p ON p.id = r.project_id WHERE {narrow.sql}",
-            {**narrow.bindings, "rows": json.dumps(some)},
+            {**narrow.bindings, "rows": json.dumps(batch)},
         )
-        passing += filter({row for (row,) in found}.__contains__, some)
+        passing += filter({row for (row,) in matches}.__contains__, batch)
         start, size = start + size, 2 * size
     return passing[:depth]
 
 
 def rank_among(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter, rows: int) -> Ranked:
-    """All that pass `narrow`, best first, as if the index had just `rows` rows and no other with these words."""
+    """Rank all matches that pass `narrow`, as if the index had `rows` rows and no other matches."""
     if tx not in _ready:
-        tx.register_fts5_function("counted", _counted)
+        tx.register_fts5_function("counted", _count_in_row)
         _ready.add(tx)
-    found = _found(tx, parsed, index, narrow)
-    if not found:
+    matches = _read_match_counts(tx, parsed, index, narrow)
+    if not matches:
         return []
-    lengths, *columns = (dict(zip(found, column, strict=True)) for column in zip(*found.values(), strict=True))
+    lengths, *columns = (dict(zip(matches, column, strict=True)) for column in zip(*matches.values(), strict=True))
     having = ({row: count for row, count in column.items() if count} for column in columns)
     counts = [(by_row, len(by_row)) for by_row in having]
     return sorted(_score_rows(counts, lengths, rows).items(), key=lambda one: (-one[1], one[0]))
 
 
 def count_facts_among_sessions(tx: Tx) -> int | None:
-    """How many revisions are no kept sessions, where sessions would distort SQLite's counts of words; else None."""
+    """Count the revisions that are not saved sessions, if sessions would distort SQLite's word counts. Else None."""
     rows = integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
     if rows > SMALL_FILE_ROWS:
         return None
@@ -108,26 +107,26 @@ def count_facts_among_sessions(tx: Tx) -> int | None:
     return rows - sessions if sessions * SESSIONS_ONE_IN > rows else None
 
 
-def _found(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter) -> dict[int, list[float]]:
-    """By row its length, then how often each phrase stands in it.
+def _read_match_counts(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter) -> dict[int, list[float]]:
+    """Map each matching row to its length, followed by the count of each phrase in it.
 
-    Of very many rows those that have all of the phrases, and some of each phrase, always the last ones.
+    If there are too many matches, take the latest rows that have all phrases and the latest rows of each phrase.
     """
-    phrases = parsed.words.split(_OR)  # their own letters are small
-    whole, first = parsed.expression(index), parsed.project.count(_OR) + 1 if parsed.project else 0
+    phrases = parsed.words.split(_OR)  # phrases are lowercase, so " OR " is always the operator
+    expression, first = parsed.expression(index), parsed.project.count(_OR) + 1 if parsed.project else 0
 
-    def read(also: str, most: int) -> dict[int, list[float]]:
+    def read(extra: str, limit: int) -> dict[int, list[float]]:
         rows: Any = tx.execute(
             f"SELECT r.id, counted({index.table}, :first, :phrases, {index.weights}) FROM {index.table} AS f"
             " CROSS JOIN revision AS r ON r.id = f.rowid JOIN project AS p ON p.id = r.project_id"
             f" WHERE f.{index.table} MATCH :match AND {narrow.sql} ORDER BY f.rowid DESC LIMIT :limit",
-            {**narrow.bindings, "match": whole + also, "limit": most, "first": first, "phrases": len(phrases)},
+            {**narrow.bindings, "match": expression + extra, "limit": limit, "first": first, "phrases": len(phrases)},
         )
         return {row_id: json.loads(counts) for row_id, counts in rows}
 
-    found = read("", SEEN_WORDS_MAX + 1)
-    if len(found) <= SEEN_WORDS_MAX:
-        return found
+    matches = read("", SEEN_WORDS_MAX + 1)
+    if len(matches) <= SEEN_WORDS_MAX:
+        return matches
     columns, share = f"{{{' '.join(index.searched)}}}", SEEN_WORDS_MAX // (1 + len(phrases))
     chosen: dict[int, list[float]] = {}
     for also in (" AND ".join(phrases), *phrases):
@@ -138,20 +137,22 @@ def _found(tx: Tx, parsed: Query, index: Index, narrow: VectorFilter) -> dict[in
 def _score_rows(
     counts: Sequence[tuple[Mapping[int, float], int]], lengths: Mapping[int, float], rows: int, units: int = 1
 ) -> dict[int, float]:
-    """BM25 of the rows in `lengths`, out of `rows` in all. `counts` are as PhraseCounts, in 1/`units`."""
-    usual = sum(lengths.values()) / len(lengths) or 1
-    fixed, per_token = units * _SATURATION * (1 - _BY_LENGTH), units * _SATURATION * _BY_LENGTH / usual
+    """Compute BM25 for the rows in `lengths`, of `rows` in total. `counts` are PhraseCounts scaled by `units`."""
+    mean_length = sum(lengths.values()) / len(lengths) or 1
+    fixed, per_token = units * _SATURATION * (1 - _BY_LENGTH), units * _SATURATION * _BY_LENGTH / mean_length
     scores = dict.fromkeys(lengths, 0.0)
-    for having, had in counts:
-        most = (_SATURATION + 1) * max(_RARITY_MIN, math.log((max(rows, had) - had + 0.5) / (had + 0.5)))
-        for row, count in having.items():
-            scores[row] += most * count / (count + fixed + per_token * lengths[row])
+    for by_row, row_count in counts:
+        weight = (_SATURATION + 1) * max(
+            _RARITY_MIN, math.log((max(rows, row_count) - row_count + 0.5) / (row_count + 0.5))
+        )
+        for row, count in by_row.items():
+            scores[row] += weight * count / (count + fixed + per_token * lengths[row])
     return scores
 
 
-def _counted(api: apsw.FTS5ExtensionApi, *given: Any) -> str:
-    """The length of a row in words, and for each phrase how often it stands there, by the weights of the columns."""
-    first, phrases, *weights = given
+def _count_in_row(api: apsw.FTS5ExtensionApi, *arguments: Any) -> str:
+    """Return a row's length in words, and the column-weighted count of each phrase in it, as JSON."""
+    first, phrases, *weights = arguments
     counts: list[float] = [api.column_size(-1)]
     for phrase in range(first, first + phrases):
         places = api.phrase_locations(phrase)

@@ -1,7 +1,8 @@
-"""Finding facts: up to four ranked lists, fused. Every filter is inside each list, so the best k that pass are found.
+"""Search over facts, by fusing up to four ranked lists.
 
-The lists are the words of facts and of windows over dialogues (BM25), and the vectors of both. Plain text search of a
-file without dialogues has one list and skips the fusion.
+The lists are full-text (BM25) and vector rankings, each over facts and over dialogue windows. Filters are applied
+inside each list, so the best k matches that pass are always found. A full-text search without dialogues has one list
+and skips the fusion.
 """
 
 import json
@@ -55,9 +56,9 @@ Boost = Literal["recency", "consensus"]
 
 
 class Explanation(Struct, frozen=True, kw_only=True):
-    """Why a hit stands where it stands: its place and score in one of the lists that found it.
+    """A hit's rank and score in one of the lists that found it.
 
-    The score of a text list is BM25, that of a vector list the cosine.
+    The score is BM25 in a text list and the cosine in a vector list.
     """
 
     list: ListName
@@ -66,10 +67,10 @@ class Explanation(Struct, frozen=True, kw_only=True):
 
 
 class Hit(Struct, frozen=True, kw_only=True):
-    """A found fact. `highlights` are [start, end) character offsets in `snippet`."""
+    """A search result. `highlights` are [start, end) character offsets in `snippet`."""
 
     fact: Fact
-    score: Annotated[float, Meta(description="Higher is better; comparable within one answer only.")]
+    score: Annotated[float, Meta(description="Higher is better; comparable only within one response.")]
     snippet: str
     highlights: list[tuple[int, int]]
     context: list[Fact]
@@ -80,7 +81,7 @@ class Hit(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True)
 class SearchQuery:
-    """What is searched. `near` finds by meaning; None where the mode does not need it."""
+    """The parameters of a search. `near` runs the vector search, and is None if the mode does not need it."""
 
     query: str
     mode: Mode
@@ -90,15 +91,15 @@ class SearchQuery:
     boosts: tuple[Boost, ...] = ()
     now: str = ""
     fusion: Fusion = "scores"
-    # Windows are of what is believed now: a search of another time goes without.
+    # Windows cover only current facts, so a search of the past does not use them.
     windows: bool = True
     speakers: Speakers | None = None
-    # Whether the model knows the words of the query. If not, its vector is near whatever else it cannot read.
+    # True if the model knows the query's words. Otherwise the query's vector is near any other text it cannot read.
     understood: bool = True
     floor: relevance.Floor | None = None
     # The cross-encoder of the deep mode.
     rerank: reranking.ScoreTexts | None = None
-    # The time phrase of the query, whose period is preferred.
+    # The time phrase of the query. Facts from its period rank higher.
     phrase: TimePhrase | None = None
 
     @cached_property
@@ -108,7 +109,7 @@ class SearchQuery:
 
     @property
     def weights(self) -> Mapping[ListName, float]:
-        """What each list counts. Unknown words in ASCII are mostly names from code, whose parts the model does read."""
+        """The weight of each list. Unknown ASCII words are usually code names, whose parts the model does know."""
         return WEIGHTS if self.understood or self.query.isascii() else WORDS_FIRST
 
 
@@ -117,15 +118,15 @@ class Ranking:
     """The ranked lists of a search, and the rows of its hits in their order."""
 
     lists: dict[ListName, Ranked]
-    # What comes after the end of the list of vectors, up to LIST_SPARE.
+    # Up to LIST_SPARE results that follow the end of the vector list.
     spare: Ranked
     hits: list[int]
     close: bool = True
 
 
 @dataclass(frozen=True)
-class _Found:
-    """The fused results, the query as it was understood; by revision the nearest part."""
+class _FusedResults:
+    """The fused results, the parsed query, and the nearest passage of each revision."""
 
     fused: list[Fused]
     parsed: full_text.Query | None
@@ -138,36 +139,34 @@ class _Found:
 def search(
     tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView
 ) -> tuple[list[Hit], full_text.Query | None, Ranking]:
-    """The best `top_k` facts, and the query as it was understood (None: nothing in it can be searched by its words).
+    """Return the best `top_k` hits, the parsed query (None if it has no searchable words), and the rankings.
 
-    Also what they were chosen from.
-
-    Equal scores are ordered oldest first, so that the same facts give the same order.
+    Equal scores are ordered oldest first, so that the same facts always give the same order.
     """
-    found = _ranked(tx, wanted, filters, view)
-    facts = _facts(tx, found.fused, lookup.COLUMNS)
-    shown = _snippets(tx, found, facts)
-    standing = positions_in(found.lists, facts)
+    results = _run_search(tx, wanted, filters, view)
+    facts = _read_facts(tx, results.fused, lookup.COLUMNS)
+    snippet_by_row = _make_snippets(tx, results, facts)
+    positions = positions_in(results.lists, facts)
     return (
-        [_hit(one, facts[one.id], shown[one.id], standing[one.id]) for one in found.fused],
-        found.parsed,
-        Ranking(found.lists, found.spare, [one.id for one in found.fused], found.close),
+        [_make_hit(one, facts[one.id], snippet_by_row[one.id], positions[one.id]) for one in results.fused],
+        results.parsed,
+        Ranking(results.lists, results.spare, [one.id for one in results.fused], results.close),
     )
 
 
 def search_beginnings(
     tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView, *, chars: int
 ) -> tuple[list[Fact], bool]:
-    """The same facts, each text cut to its first `chars` characters, without snippets; and whether any is close."""
-    found = _ranked(tx, wanted, filters, view)
-    facts = _facts(tx, found.fused, lookup.columns(chars))
-    return [facts[one.id] for one in found.fused], found.close
+    """Return the matching facts truncated to `chars` and without snippets, and whether any is close."""
+    results = _run_search(tx, wanted, filters, view)
+    facts = _read_facts(tx, results.fused, lookup.columns(chars))
+    return [facts[one.id] for one in results.fused], results.close
 
 
-def _ranked(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView) -> _Found:
+def _run_search(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView) -> _FusedResults:
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     if numbers == ():
-        return _Found([], full_text.parse(wanted.words, None) if wanted.mode != "semantic" else None, {}, {}, [])
+        return _FusedResults([], full_text.parse(wanted.words, None) if wanted.mode != "semantic" else None, {}, {}, [])
     parsed = spellings.parse_search(tx, wanted.words, numbers) if wanted.mode != "semantic" else None
     narrow = vector_filter(filters, view, numbers)
     windows = wanted.windows and has_turns(tx, numbers)
@@ -183,26 +182,26 @@ def _ranked(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView
         dated = period_ranking.PeriodSearch(tx, wanted.query, wanted.phrase, narrow, depth, wanted.weights, reader.read)
         lifts, nearness = period_ranking.find_lifts(dated, lists, wanted.fusion, nearness)
     if nearness == "none":
-        return _Found([], parsed, parts, lists, spare, close=False)
+        return _FusedResults([], parsed, parts, lists, spare, close=False)
     fused = (
         _fuse_dialogues(tx, wanted, lists, depth)
         if windows
         else fuse(lists, wanted.fusion, not_embedded(tx, lists), weights=wanted.weights)
     )
     fused = period_ranking.add_lifts(fused, lifts)
-    # A few kept sessions beside the facts are not worth as much time again. Without a subject, nothing can be judged.
+    # Reranking would double the time, so skip it for saved sessions, and for a query without a subject.
     if wanted.rerank is None or filters.sessions == "only" or (lifts and wanted.words == wanted.query):
-        return _Found(ranked(tx, wanted, fused), parsed, parts, lists, spare, nearness == "close")
-    fused = _boosted(tx, wanted, fused) if wanted.boosts else fused
+        return _FusedResults(ranked(tx, wanted, fused), parsed, parts, lists, spare, nearness == "close")
+    fused = _apply_boosts(tx, wanted, fused) if wanted.boosts else fused
     best = fused[: reranking.RERANKED]
     texts = {one.id: fitting_passage.read_passage(tx, one.id, parsed, parts.get(one.id)) for one in best}
-    # The reranker knows no dates, and spreads the scores about twice as far.
+    # The reranker ignores dates and roughly doubles the spread of the scores, so apply the lifts again.
     fused = period_ranking.add_lifts(reranking.reorder(tx, fused, texts, wanted.words, wanted.rerank), lifts)
-    return _Found(_take_best(wanted, fused), parsed, parts, lists, spare, nearness == "close")
+    return _FusedResults(_take_best(wanted, fused), parsed, parts, lists, spare, nearness == "close")
 
 
 def find_passage(tx: Tx, wanted: SearchQuery, fact: Fact) -> str:
-    """The part of a long fact that fits the query."""
+    """Return the part of a long fact that matches the query."""
     row_id = integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
     anywhere = VectorFilter(sql="1", bindings={}, projects=None, believed=False)
     near = wanted.near(tx, PASSAGE, 1, anywhere, among=[row_id]) if wanted.near else []
@@ -211,13 +210,13 @@ def find_passage(tx: Tx, wanted: SearchQuery, fact: Fact) -> str:
 
 
 def depth_of(wanted: SearchQuery, *, windows: bool) -> int:
-    """How many results each list has at most. One list alone needs no more than was asked for."""
+    """Return the maximum length of each list. A single list needs only `top_k` results."""
     single = wanted.mode in {"text", "semantic"} and not windows and not wanted.boosts and wanted.phrase is None
     return wanted.top_k if single else max(limits.LIST_DEPTH, 2 * wanted.top_k)
 
 
 def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
-    """Whether there are turns of dialogues in these projects."""
+    """Check whether these projects contain dialogue turns."""
     if numbers is None:
         return tx.execute("SELECT 1 FROM turn_window LIMIT 1").fetchone() is not None
     sql = "SELECT 1 FROM revision WHERE project_id = ? AND thread IS NOT NULL AND retired_at IS NULL LIMIT 1"
@@ -225,18 +224,18 @@ def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
 
 
 def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], depth: int) -> list[Fused]:
-    """The fusion in projects with dialogues: turns count with their windows and priors, other facts by themselves."""
+    """Fuse the lists of projects with dialogues. Turns are scored with their windows and priors, other facts alone."""
     results = {row_id for ranked in lists.values() for row_id, _ in ranked}
     turns = dialogue_scores.read_turns(tx, results)
     shares = dialogue_scores.window_shares(turns)
     unjudged = not_embedded(tx, lists)
-    _stand_in(lists, set(shares), depth)
-    # BM25 of windows and of facts comes from different counts: a fact without a window has no place in that list.
+    _add_windowless_facts(lists, set(shares), depth)
+    # Windows and facts have separate BM25 statistics, so a fact without a window is not judged by that list.
     lacking: set[ListName] = {"text-window", "vector-window"} if wanted.speakers else {"text-window"}
     for row_id in results - shares.keys():
         unjudged[row_id] = unjudged.get(row_id, frozenset()) | lacking
     if wanted.speakers is None:
-        # By words alone or by meaning alone, a turn is found best when its window counts as much as it does.
+        # In a purely full-text or purely semantic search, equal weights for turn and window work best.
         return fuse(lists, wanted.fusion, unjudged)
     fused = fuse(lists, wanted.fusion, unjudged, shares, wanted.weights)
     fused = dialogue_scores.add_priors(tx, fused, turns, wanted.speakers)
@@ -247,33 +246,33 @@ def _fuse_dialogues(tx: Tx, wanted: SearchQuery, lists: dict[ListName, Ranked], 
 
 
 def not_embedded(tx: Tx, lists: dict[ListName, Ranked]) -> dict[int, frozenset[ListName]]:
-    """Those of the results that the lists of vectors cannot have, since they are not embedded yet."""
+    """Map each result that is not embedded yet to the vector lists that therefore cannot contain it."""
     if "vector" not in lists or "text" not in lists:
         return {}
-    found = {row_id for ranked in lists.values() for row_id, _ in ranked}
+    row_ids = {row_id for ranked in lists.values() for row_id, _ in ranked}
     rows: list[Any] = tx.execute(
         "SELECT p.revision_id, p.task FROM json_each(?) AS j CROSS JOIN pending AS p ON p.revision_id = j.value"
         " AND p.task IN (?, ?)",
-        (json.dumps(list(found)), PASSAGE, WINDOW),
+        (json.dumps(list(row_ids)), PASSAGE, WINDOW),
     ).fetchall()
-    placed = {name: {row_id for row_id, _ in lists.get(name, ())} for name in _BY_MEANING}
+    placed = {name: {row_id for row_id, _ in lists.get(name, ())} for name in _VECTOR_LISTS}
     unjudged: dict[int, frozenset[ListName]] = {}
     for row_id, task in rows:
-        # Without a window of its own, a fact stands in the list of windows by its passages.
-        names = {name for name in _BY_MEANING if name in lists and (task == PASSAGE or name == "vector-window")}
+        # A fact without a window is represented in the window list by its passages.
+        names = {name for name in _VECTOR_LISTS if name in lists and (task == PASSAGE or name == "vector-window")}
         missing = {name for name in names if row_id not in placed[name]}
         unjudged[row_id] = unjudged.get(row_id, frozenset()) | missing
     return unjudged
 
 
-_BY_MEANING: tuple[ListName, ...] = ("vector", "vector-window")
+_VECTOR_LISTS: tuple[ListName, ...] = ("vector", "vector-window")
 
 
-def _stand_in(lists: dict[ListName, Ranked], windowed: set[int], depth: int) -> None:
-    """Let facts without a window stand in the list of windows' vectors by their own.
+def _add_windowless_facts(lists: dict[ListName, Ranked], windowed: set[int], depth: int) -> None:
+    """Add the facts without a window to the window vector list, using their own vectors.
 
-    Else the best window would be first in its list however far from the query it is, and a fact outside of any dialogue
-    could never come first.
+    Otherwise the best window would top that list however far it is from the query, and a fact outside any dialogue
+    could never rank first.
     """
     if "vector" in lists:
         alone = [one for one in lists["vector"] if one[0] not in windowed]
@@ -281,7 +280,7 @@ def _stand_in(lists: dict[ListName, Ranked], windowed: set[int], depth: int) -> 
 
 
 def ranked(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
-    return _take_best(wanted, change_order.order_ties(tx, _boosted(tx, wanted, fused) if wanted.boosts else fused))
+    return _take_best(wanted, change_order.order_ties(tx, _apply_boosts(tx, wanted, fused) if wanted.boosts else fused))
 
 
 def _take_best(wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
@@ -290,18 +289,18 @@ def _take_best(wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
     return fused[: wanted.top_k]
 
 
-def _boosted(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
+def _apply_boosts(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
     rows: list[Any] = tx.execute(
         f"SELECT r.id, min(r.valid_from, {FIRST_RECORDED}), {lookup.STANDING} FROM revision AS r"
         " WHERE r.id IN (SELECT value FROM json_each(?))",
-        (_ids(fused),),
+        (_encode_ids(fused),),
     ).fetchall()
-    now = _hour(wanted.now)
+    now = _floor_to_hour(wanted.now)
     lifts: dict[int, tuple[float | None, float]] = {}
-    for row_id, at, told in rows:
+    for row_id, at, tally_text in rows:
         age = max(0.0, (now - times.parse(at)).total_seconds() / 86_400) if "recency" in wanted.boosts else None
-        vouched = tally.parse_tally(told)[2] if told is not None and "consensus" in wanted.boosts else 1.0
-        lifts[row_id] = (age, vouched)
+        consensus = tally.parse_tally(tally_text)[2] if tally_text is not None and "consensus" in wanted.boosts else 1.0
+        lifts[row_id] = (age, consensus)
     scored = [
         Fused(
             one.id,
@@ -314,52 +313,52 @@ def _boosted(tx: Tx, wanted: SearchQuery, fused: list[Fused]) -> list[Fused]:
     return sorted(scored, key=lambda one: (-one.score, one.id))
 
 
-def _hour(now: str) -> datetime:
-    """The hour from which ages are counted for the boost, so that the same question has the same answer for a while."""
+def _floor_to_hour(now: str) -> datetime:
+    """Round down to the hour from which ages are measured, so that a query's result stays cacheable for a while."""
     return times.parse(now).replace(minute=0, second=0, microsecond=0)
 
 
 def recency_until(now: str) -> str:
-    """When the boost of what is recent next changes."""
-    return times.canonical(_hour(now) + timedelta(hours=1))
+    """Return the time at which the recency boost next changes."""
+    return times.canonical(_floor_to_hour(now) + timedelta(hours=1))
 
 
-def _facts(tx: Tx, fused: Sequence[Fused], columns: str) -> dict[int, Fact]:
+def _read_facts(tx: Tx, fused: Sequence[Fused], columns: str) -> dict[int, Fact]:
     rows = tx.execute(
-        f"SELECT r.id, {columns} {lookup.FROM} WHERE r.id IN (SELECT value FROM json_each(?))", (_ids(fused),)
+        f"SELECT r.id, {columns} {lookup.FROM} WHERE r.id IN (SELECT value FROM json_each(?))", (_encode_ids(fused),)
     )
     return {row[0]: lookup.fact_of_row(row[1:]) for row in rows}
 
 
-def _ids(fused: Sequence[Fused]) -> str:
+def _encode_ids(fused: Sequence[Fused]) -> str:
     return json.dumps([one.id for one in fused])
 
 
-def _snippets(tx: Tx, found: _Found, facts: dict[int, Fact]) -> dict[int, Snippet]:
-    """What is shown of each: the part with the words, or where none led to it, the one that is nearest in meaning."""
-    matcher = snippets.Matcher(tx, found.parsed) if found.parsed is not None else None
-    worded = {row_id for row_id, _ in found.lists.get("text", ())}
-    shown = {}
+def _make_snippets(tx: Tx, results: _FusedResults, facts: dict[int, Fact]) -> dict[int, Snippet]:
+    """Return each fact's snippet: the part with the query's words, or else the semantically nearest part."""
+    matcher = snippets.Matcher(tx, results.parsed) if results.parsed is not None else None
+    text_matches = {row_id for row_id, _ in results.lists.get("text", ())}
+    by_row = {}
     for row_id, fact in facts.items():
-        near = found.parts.get(row_id)
-        if matcher is not None and row_id in worded:
-            shown[row_id] = matcher.snippet(fact.content)
+        near = results.parts.get(row_id)
+        if matcher is not None and row_id in text_matches:
+            by_row[row_id] = matcher.snippet(fact.content)
         else:
-            shown[row_id] = snippets.beginning(fact.content, near.start if near is not None else 0)
-    return shown
+            by_row[row_id] = snippets.beginning(fact.content, near.start if near is not None else 0)
+    return by_row
 
 
-def _hit(one: Fused, fact: Fact, snippet: Snippet, standing: Sequence[ListPosition]) -> Hit:
+def _make_hit(result: Fused, fact: Fact, snippet: Snippet, positions: Sequence[ListPosition]) -> Hit:
     return Hit(
         fact=fact,
-        score=round(one.score, 6),
+        score=round(result.score, 6),
         snippet=snippet[0],
         highlights=snippet[1],
         context=[],
-        explain=explain(standing),
+        explain=explain(positions),
     )
 
 
-def explain(standing: Sequence[ListPosition]) -> list[Explanation]:
-    """Why a result stands where it stands."""
-    return [Explanation(list=p.list, rank=p.rank, score=round(p.score, 6)) for p in standing]
+def explain(positions: Sequence[ListPosition]) -> list[Explanation]:
+    """Convert a result's list positions to explanations."""
+    return [Explanation(list=p.list, rank=p.rank, score=round(p.score, 6)) for p in positions]

@@ -1,14 +1,14 @@
-"""Whether a question asks what was done, about what and when, by its words in eight languages."""
+"""Detection of queries that ask what was done, and of their subject, by keywords in eight languages."""
 
 import re
 
 from cortex.memory.search.calendar_words import DAYS_AGO
 from cortex.retrieval.index import full_text
 
-# So much of a question is searched for phrases.
+# Only the start of a query is searched for phrases.
 QUESTION_CHARS_MAX = 2_000
 
-# Words that ask for what was done. Where one means something else in a question, the best fact still comes first.
+# Words that ask what was done. If one is meant differently, little is lost, since the best fact still comes first.
 _DONE = frozenset(
     """
     added ago changed commit commits committed did done edited fixed happened merged moved previously recently
@@ -23,7 +23,7 @@ _DONE = frozenset(
 _DONE_UNSPACED = re.compile(
     "昨天|上次|做了|改了|修了|修改了|修复了|会话|昨日|前回|変更した|直した|修正した|セッション|어제|지난번|했|고쳤|세션"
 )
-# What is left of a question besides says what it is about.
+# Words that do not name a subject.
 _VAGUE = frozenset(
     """
     all any anything been chat conversation day did do doing earlier everything file files get got just last latest
@@ -40,40 +40,40 @@ _VAGUE = frozenset(
 _VAGUE_UNSPACED = re.compile(
     "什么|什麼|哪些|我们|我們|今天|今日|何|[\u3041-\u309f]+|무엇을?|뭐|뭘|우리|오늘|어요|나요|습니까"
 )
-# As single words, these may be a subject: "what did we do about resume".
+# These count only before "where" or "what", since alone they may be a subject: "what did we do about resume".
 _CONTINUE = re.compile(
     r"\b(?:let.?s |please )?(?:continue|resume|pick up|carry on)(?= (?:from )?(?:where|what)\b)", re.IGNORECASE
 )
-_BESIDE = _DONE | _VAGUE | DAYS_AGO.keys() | full_text.STOP_WORDS
-# "have we renewed", "who built", "recent work"; and the name of a file or a commit, which sessions list.
+_NON_SUBJECT_WORDS = _DONE | _VAGUE | DAYS_AGO.keys() | full_text.STOP_WORDS
+# Matches "have we renewed", "who built" and "recent work", and file names and commit hashes, which sessions list.
 _DONE_PHRASE = re.compile(
     r"\b(?:have|has|had|was|were|who|we|i|you)\b[^.?!]{0,60}"
     r"\b(?:\w{2,30}[^\We]ed|written|built|made|found|set up|left off|working on|doing)\b"
     r"|\b(?:last time|(?:recent|latest|earlier|previous) (?:work|changes)|haben wir|hast du|wer hat|wurden?|hemos)\b"
     r"|\w\w\.[a-z]{1,4}\b|\b(?=[a-f]*\d)[0-9a-f]{7,40}\b"
 )
-# The present tense asks how things are: "when are sessions removed", "which files do we commit".
+# The present tense asks about the current state: "when are sessions removed", "which files do we commit".
 _PRESENT = re.compile(r"\W*(?:\w+ ){0,3}?(?:(is|are|does|do|should|can|must)|did|was|were|have|has)\b")
-# Alone, these are a subject like any other.
+# On their own, these words are an ordinary subject.
 _AMBIGUOUS = frozenset({"commit", "commits", "session", "sessions", "sitzung", "sitzungen", "sesión", "sesiones"})
 
 
 def asks_what_was_done(query: str) -> bool:
-    """Whether a question may be about what was done."""
+    """Check whether a query may ask what was done."""
     text = query[:QUESTION_CHARS_MAX].lower()
     return not _DONE.isdisjoint(_split_words(text)) or bool(_DONE_UNSPACED.search(text) or _DONE_PHRASE.search(text))
 
 
 def asks_only_for_sessions(query: str) -> bool:
-    """Whether a question that asks for sessions cannot be one about a fact as well."""
+    """Check whether a query about sessions cannot also be about a fact."""
     tense = _PRESENT.match(query[:QUESTION_CHARS_MAX].lower())
     return not (find_subject(query) or (tense and tense[1]) or _AMBIGUOUS.issuperset(_split_words(query)))
 
 
 def find_subject(query: str) -> list[str]:
-    """The words that say what a question is about, without those that ask for what was done, and when."""
+    """Return the words that name a query's subject, without words about activity and time."""
     text = _VAGUE_UNSPACED.sub(" ", _DONE_UNSPACED.sub(" ", _CONTINUE.sub(" ", query)))
-    words = (word for word in _split_words(text) if word not in _BESIDE)
+    words = (word for word in _split_words(text) if word not in _NON_SUBJECT_WORDS)
     return [word for word in words if len(word) > 1 or word.isdigit()]
 
 

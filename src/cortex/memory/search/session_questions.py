@@ -1,7 +1,7 @@
-"""Search where sessions were kept: facts come first, unless the question asks for what was done.
+"""Search in projects with saved sessions. Facts come first, unless the query asks what was done.
 
-What a session did is told in the words of what it was about. Among the facts, a few dozen sessions would take every
-first place; so they are ranked by themselves and put beside the facts.
+A session's text uses the same words as the facts on its subject, so a few dozen sessions would take all top ranks.
+Sessions are therefore ranked separately and inserted among the facts.
 """
 
 from dataclasses import replace
@@ -17,36 +17,36 @@ from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import full_text
 
-# How many sessions stand beside the facts, and among how many they are chosen.
+# The number of sessions that are shown, and the number of candidates.
 SESSIONS_SHOWN = 3
 SESSIONS_LOOKED = 20
-# How many words of a question's subject are looked for in each, and how many it takes however long the question is.
+# The number of subject words that are checked, and the number of matches that suffices for a query of any length.
 SUBJECT_WORDS_MAX = 12
 SHARED_WORDS_ENOUGH = 2
 
 
 def asks_for_sessions(query: str) -> bool:
-    """Whether sessions may stand among the first hits, so that any new session may change the answer."""
+    """Check whether sessions may be among the first hits, in which case any new session can change the result."""
     return session_languages.asks_what_was_done(query)
 
 
 def set_apart(filters: lookup.Filters) -> lookup.Filters:
-    """The filters for the facts of a search: without kept sessions, unless their type was asked for."""
+    """Return the filters without saved sessions, unless their type was requested."""
     return filters if kept_sessions.TYPE in filters.types else structs.replace(filters, sessions="without")
 
 
 def search_with_sessions(
     tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView
 ) -> tuple[list[Hit], full_text.Query | None, Ranking]:
-    """As `search.search`, with sessions where what was done is asked for, or where there are too few facts.
+    """Search, adding sessions if the query asks what was done or if there are too few facts.
 
-    A session has the score of the fact before it. With sessions, nothing is told that the hits were chosen from.
+    A session gets the score of the fact before it. If sessions are added, the returned ranking is empty.
     """
     hits, parsed, ranking = search.search(tx, wanted, filters, view)
-    sessions = _sessions(tx, wanted, filters, view, len(hits))
+    sessions = _find_sessions(tx, wanted, filters, view, len(hits))
     if not sessions:
         return hits, parsed, ranking
-    first = _facts_before(wanted, len(hits), sessions[0].fact)
+    first = _count_facts_before(wanted, len(hits), sessions[0].fact)
     score = hits[max(0, first - 1)].score if hits else sessions[0].score
     sessions = [structs.replace(hit, score=score) for hit in sessions]
     return [*hits[:first], *sessions, *hits[first:]][: wanted.top_k], parsed, Ranking({}, [], [], close=True)
@@ -55,18 +55,18 @@ def search_with_sessions(
 def search_beginnings(
     tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView, *, chars: int
 ) -> tuple[list[Fact], bool]:
-    """As `search.search_beginnings`, with sessions where `search_with_sessions` has them."""
+    """Run `search.search_beginnings`, adding sessions as `search_with_sessions` does."""
     facts, close = search.search_beginnings(tx, wanted, filters, view, chars=chars)
-    sessions = [hit.fact for hit in _sessions(tx, wanted, filters, view, len(facts))]
-    first = _facts_before(wanted, len(facts), sessions[0]) if sessions else 0
+    sessions = [hit.fact for hit in _find_sessions(tx, wanted, filters, view, len(facts))]
+    first = _count_facts_before(wanted, len(facts), sessions[0]) if sessions else 0
     return [*facts[:first], *sessions, *facts[first:]][: wanted.top_k], close or bool(sessions)
 
 
-def _facts_before(wanted: SearchQuery, facts: int, session: Fact) -> int:
-    """How many facts come before the sessions: all of them, unless what was done is asked for.
+def _count_facts_before(wanted: SearchQuery, facts: int, session: Fact) -> int:
+    """Return the number of facts that precede the sessions.
 
-    Then it is the best one, since the words that ask for it may mean something else. If the query names a period and
-    the best `session` is outside of it, all facts come first.
+    All facts do, unless the query asks what was done. Then only the best fact does, in case the query was misread. If
+    the query names a period that the best `session` is outside of, all facts come first.
     """
     query, phrase = wanted.query, wanted.phrase
     if not asks_for_sessions(query) or (phrase is not None and not phrase.covers(session.valid_from)):
@@ -74,33 +74,37 @@ def _facts_before(wanted: SearchQuery, facts: int, session: Fact) -> int:
     return 0 if session_languages.asks_only_for_sessions(phrase.rest if phrase else query) else min(facts, 1)
 
 
-def _sessions(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView, facts: int) -> list[Hit]:
-    """The sessions to be shown besides so many facts. Each is close to the question."""
+def _find_sessions(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: TimeView, facts: int) -> list[Hit]:
+    """Return the sessions to show in addition to `facts` facts. Each is close to the query."""
     if filters.sessions != "without" or filters.types or not _has_sessions(tx, filters):
         return []
-    only = structs.replace(filters, sessions="only")
+    session_filters = structs.replace(filters, sessions="only")
     phrase = wanted.phrase
     subject = period_ranking.find_subject(phrase) if phrase else session_languages.find_subject(wanted.query)
     if not asks_for_sessions(wanted.query):
         if facts >= wanted.top_k or wanted.mode == "semantic" or wanted.min_score is not None:
             return []
-        found = _find_by_words(tx, wanted, subject, only, view)
+        hits = _find_by_words(tx, wanted, subject, session_filters, view)
     elif subject:
-        found = _find_by_words(tx, wanted, subject, only, view) if wanted.mode != "semantic" else []
-        found = found or _find_by_meaning(tx, wanted, only, view)
+        hits = _find_by_words(tx, wanted, subject, session_filters, view) if wanted.mode != "semantic" else []
+        hits = hits or _find_by_meaning(tx, wanted, session_filters, view)
     elif phrase is not None:
-        asked = SearchQuery(phrase.text, "text", SESSIONS_LOOKED, now=wanted.now, windows=False, phrase=phrase)
-        inside = [hit for hit in search.search(tx, asked, only, view)[0] if phrase.covers(hit.fact.valid_from)]
-        found = inside or _latest(tx, only, view)
+        period_query = SearchQuery(phrase.text, "text", SESSIONS_LOOKED, now=wanted.now, windows=False, phrase=phrase)
+        inside = [
+            hit
+            for hit in search.search(tx, period_query, session_filters, view)[0]
+            if phrase.covers(hit.fact.valid_from)
+        ]
+        hits = inside or _list_latest(tx, session_filters, view)
     else:
-        found = _latest(tx, only, view)
+        hits = _list_latest(tx, session_filters, view)
     if phrase is not None:
-        found.sort(key=lambda hit: not phrase.covers(hit.fact.valid_from))
-    return found[:SESSIONS_SHOWN]
+        hits.sort(key=lambda hit: not phrase.covers(hit.fact.valid_from))
+    return hits[:SESSIONS_SHOWN]
 
 
 def _has_sessions(tx: Tx, filters: lookup.Filters) -> bool:
-    """One step in an index for each project: most questions about dialogues look like questions about sessions."""
+    """Check for saved sessions with one index seek per project. Many dialogue queries look like session queries."""
     within, bindings = lookup.Filters(projects=filters.projects, reach=filters.reach).condition()
     sql = (
         "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
@@ -109,39 +113,42 @@ def _has_sessions(tx: Tx, filters: lookup.Filters) -> bool:
     return tx.execute(sql, {**bindings, "first": kept_sessions.KEY_PREFIX}).fetchone() is not None
 
 
-def _find_by_words(tx: Tx, wanted: SearchQuery, subject: list[str], only: lookup.Filters, view: TimeView) -> list[Hit]:
-    """The sessions that have at least half of the subject's words, or several: one word in common is often chance."""
+def _find_by_words(
+    tx: Tx, wanted: SearchQuery, subject: list[str], session_filters: lookup.Filters, view: TimeView
+) -> list[Hit]:
+    """Return the sessions with at least half of the subject's words, or several. One shared word is often chance."""
     text = " ".join(subject)
     phrase = wanted.phrase and wanted.phrase._replace(rest=text)
-    asked = SearchQuery(
+    session_query = SearchQuery(
         text, "text", SESSIONS_LOOKED, boosts=("recency",), now=wanted.now, windows=False, phrase=phrase
     )
-    hits = search.search(tx, asked, only, view)[0]
+    hits = search.search(tx, session_query, session_filters, view)[0]
     words = (full_text.parse(word, None) for word in subject[:SUBJECT_WORDS_MAX])
     matchers = [snippets.Matcher(tx, word) for word in words if word is not None]
-    least = min(len(matchers) / 2, SHARED_WORDS_ENOUGH)
-    return [hit for hit in hits if sum(bool(each.snippet(hit.fact.content)[1]) for each in matchers) >= least]
+    matches_min = min(len(matchers) / 2, SHARED_WORDS_ENOUGH)
+    return [hit for hit in hits if sum(bool(each.snippet(hit.fact.content)[1]) for each in matchers) >= matches_min]
 
 
-def _find_by_meaning(tx: Tx, wanted: SearchQuery, only: lookup.Filters, view: TimeView) -> list[Hit]:
+def _find_by_meaning(tx: Tx, wanted: SearchQuery, session_filters: lookup.Filters, view: TimeView) -> list[Hit]:
     if wanted.near is None:
         return []
-    asked = replace(wanted, top_k=SESSIONS_LOOKED, boosts=("recency",), min_score=None, windows=False)
-    hits, _, ranking = search.search(tx, asked, only, view)
+    session_query = replace(wanted, top_k=SESSIONS_LOOKED, boosts=("recency",), min_score=None, windows=False)
+    hits, _, ranking = search.search(tx, session_query, session_filters, view)
     return hits if ranking.close else []
 
 
-def _latest(tx: Tx, only: lookup.Filters, view: TimeView) -> list[Hit]:
+def _list_latest(tx: Tx, session_filters: lookup.Filters, view: TimeView) -> list[Hit]:
     latest = lookup.ranked_facts(
         tx,
-        structs.replace(only, types=(kept_sessions.TYPE,)),
+        structs.replace(session_filters, types=(kept_sessions.TYPE,)),
         view,
         ranks={},
         other=0,
         limit=SESSIONS_LOOKED,
         chars=limits.RECALL_FACT_CHARS,
     )
-    shown = [(fact, *snippets.beginning(fact.content)) for fact in latest]
+    previews = [(fact, *snippets.beginning(fact.content)) for fact in latest]
     return [
-        Hit(fact=fact, score=0.0, snippet=text, highlights=marks, context=[], explain=[]) for fact, text, marks in shown
+        Hit(fact=fact, score=0.0, snippet=text, highlights=marks, context=[], explain=[])
+        for fact, text, marks in previews
     ]

@@ -1,7 +1,7 @@
-"""The speakers of a project's dialogues, and which of them a question names.
+"""The speakers of a project's dialogues, and those that a query names.
 
-Every turn begins with its speaker. The vector of a question that names one is therefore near everything that this
-person said, whatever the subject: the name is left out of what is embedded, and counts as a prior instead.
+Every turn starts with its speaker, so the vector of a query that names a speaker is near everything that person said,
+whatever the subject. The name is therefore removed before embedding, and used as a prior instead.
 """
 
 import json
@@ -15,15 +15,15 @@ from cortex.memory.search.dialogue_roles import Role, classify_speaker, find_ask
 from cortex.retrieval.index import full_text, unspaced
 
 SPEAKER_WORDS_MAX = 3
-# How many different beginnings of turns a search looks at.
+# The number of distinct turn prefixes that a search examines.
 SPEAKERS_MAX = 2_000
 
-# Both as the index `revision_speaker` has them, or SQLite does not use it.
+# Both expressions must match the index `revision_speaker` exactly, or SQLite will not use it.
 SPEAKER = "substr(content, 1, instr(substr(content, 1, 42), ': ') - 1)"
 IS_TURN = "thread IS NOT NULL AND seq IS NOT NULL AND retired_at IS NULL"
 
 _TURNS = f"FROM revision INDEXED BY revision_speaker WHERE {IS_TURN}"
-# Steps from one name to the next in the index, so that the number of turns costs nothing.
+# This skips from one name to the next in the index, so the cost does not depend on the number of turns.
 _SPEAKERS = f"""
     WITH RECURSIVE speaker (project, name) AS (
         SELECT value, (SELECT min({SPEAKER}) {_TURNS} AND project_id = value AND {SPEAKER} > '') AS first
@@ -39,10 +39,11 @@ _SPEAKERS = f"""
 # A name ends where a script without spaces begins: "Anaの趣味".
 _SPACED_LETTER = r"(?=\w)[\x00-\u0dff\u10a0-\u10ff\u1200-\u137f\u1e00-\u1fff]"
 
-# The roles of a chat are ordinary words too: "the user table" names nobody, "what did the user say" does.
-# The same holds for "Claude Code hooks". A developer may be on either side, so `classify_speaker` has no role for it.
+# Chat roles are also ordinary words, so they count only before one of these verbs: "what did the user say" names a
+# speaker, but "the user table" and "Claude Code hooks" do not. "Developer" is treated the same, although
+# `classify_speaker` gives it no role because it can be either side.
 _SPEAKS = r"(?= (?:answer|ask|like|mention|prefer|recommend|repl|said|say|suggest|tell|think|told|want|write|wrote))"
-# Copied chats label the user's turns with these. In a question, "you" means the other side.
+# Copied chats label the user's turns with these words. In a query, "you" means the other side.
 _PRONOUNS = frozenset({"you", "me"})
 
 
@@ -60,12 +61,12 @@ class Speakers:
 
 
 def file_has_turns(tx: Tx) -> bool:
-    """Whether any project has a dialogue. Takes microseconds."""
+    """Check whether any project has a dialogue. Takes microseconds."""
     return tx.execute(f"SELECT 1 {_TURNS} LIMIT 1").fetchone() is not None
 
 
 def find_speakers(tx: Tx, numbers: tuple[int, ...] | None, question: str) -> Speakers:
-    """The speakers of these projects (None: all): names that begin at least two turns."""
+    """Find the speakers of these projects (None: all). A speaker is a name that starts at least two turns."""
     rows: Any
     if numbers is None:
         rows = tx.execute(_SPEAKERS.format(projects="SELECT id AS value FROM project"))
@@ -77,7 +78,7 @@ def find_speakers(tx: Tx, numbers: tuple[int, ...] | None, question: str) -> Spe
 
 
 def name_pattern(name: str) -> str:
-    """A regular expression for a name as a word of its own, with its `'s`."""
+    """Return a regular expression that matches a name as a separate word, with an optional `'s`."""
     if unspaced.holds_any(name):
         return re.escape(name)
     # "Will" is a name only with its capital letter.
@@ -90,7 +91,7 @@ def _is_name(name: str) -> bool:
 
 
 def _take_names(question: str, known: frozenset[str]) -> tuple[frozenset[str], str]:
-    """The speakers that a question names in full or by their first name, and the rest of it."""
+    """Return the speakers that a query names in full or by first name, and the rest of the query."""
     named: set[str] = set()
     lower = question.lower()
     forms: dict[str, set[str]] = {}
@@ -98,7 +99,7 @@ def _take_names(question: str, known: frozenset[str]) -> tuple[frozenset[str], s
         for form in _list_forms(name):
             if form.lower() in lower and form.lower() not in _PRONOUNS:
                 forms.setdefault(form, set()).add(name)
-    # The longest first: "Ana Lopez" does not name Ana Berg.
+    # Try the longest form first, so that "Ana Lopez" does not match Ana Berg.
     for form in sorted(forms, key=len, reverse=True):
         is_role = form.lower() == "developer" or classify_speaker(form) is not None
         question, count = re.subn(name_pattern(form) + (_SPEAKS if is_role else ""), "", question)

@@ -1,6 +1,6 @@
-"""Finding the time phrase of a query: "last week", "on November 12", "since October", "between May and June".
+"""Detection of a query's time phrase: "last week", "on November 12", "since October", "between May and June".
 
-Light to import and pure, apart from the local time zone, so that hooks can use it.
+Hooks use this module, so it is fast to import and depends on nothing but the local time zone.
 """
 
 import re
@@ -12,14 +12,14 @@ from cortex.errors import Invalid
 from cortex.memory.search import calendar_words as known
 from cortex.memory.search.calendar_spans import DAY, Reading, Span, Words, find_unit, go_back, read_span
 
-# So much of a query is searched for a phrase.
+# Only the start of a query is searched for a phrase.
 QUERY_CHARS_MAX = 2_000
 # The start of an open period such as "before May".
 EARLIEST = "0001-01-01T00:00:00.000000Z"
 
 Tense = Literal["past", "present", "unknown"]
 
-# A name from code or a path is one word, so that "date.today" and "logs/2026-11-12.txt" are no phrases.
+# A code name or path is one word, so that "date.today" and "logs/2026-11-12.txt" are not time phrases.
 _WORD = r"\w+(?:(?:[./:'’]|(?<=\d)-|-(?=\d))\w+)*(?:\(\))?"
 _UNSPACED_DATE = r"(?:\d{4}[年년] ?)?\d\d?[月월](?: ?\d\d?[日일号])?|今天|今日|오늘|昨天|昨日|어제"
 # A phrase contains one of these words, or a digit.
@@ -27,7 +27,7 @@ _TRIGGERS = frozenset(
     {*known.MONTH_NUMBERS, *known.WEEKDAYS, *known.SHORT_WEEKDAYS, *known.SEASONS, *known.PARTS_OF_DAY}
     | {*known.DAYS_AGO, *known.UNITS, "weekend"}
 )
-# A deadline or a schedule is what a fact says, not when it is dated.
+# These words mark a deadline or schedule, which describes a fact's content and not its date.
 _NOT_PAST = frozenset({"next", "every", "each", "coming", "per", "by", "until", "till"})
 _LEAD_INS = frozenset({"back", "earlier", "early", "sometime", "about", "roughly", "just", "as", "at"})
 # The part of a period that a word names, as fractions of its length.
@@ -43,12 +43,12 @@ _PRESENT = frozenset({"is", "are", "do", "does", "will", "should", "can", "must"
 
 
 class TimePhrase(NamedTuple):
-    """A phrase as it was typed, the period that it names, and the query without it.
+    """A time phrase as typed, the period that it names, and the query without it.
 
-    The period runs from `since` up to, but not including, `until`; both are stored times. `others` are less likely
-    readings, such as the Octobers of earlier years. `spellings` are the ways in which a fact's text may name the same
-    time. `tense` is that of the question. `is_date` says that it names a day of a month, `is_past` that its wording
-    looks back ("last week", but not "on Monday").
+    The period is [`since`, `until`), in the stored time format. `others` are less likely readings, such as the Octobers
+    of earlier years. `spellings` are the ways in which a fact's text may name the same time. `tense` is the query's
+    tense. `is_date` is true for a day of a month, and `is_past` for wording that looks back ("last week", but not "on
+    Monday").
     """
 
     text: str
@@ -62,7 +62,7 @@ class TimePhrase(NamedTuple):
     is_past: bool
 
     def covers(self, stored: str) -> bool:
-        """Whether a stored time is inside the period."""
+        """Check whether a stored time is inside the period."""
         return self.since <= stored < self.until
 
 
@@ -70,19 +70,19 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
     """Return the first time phrase of a query that is asked at the stored time `now`, or None."""
     start = query[:QUERY_CHARS_MAX]
     pattern = _WORD if start.isascii() else rf"{_UNSPACED_DATE}|[\u3040-\ud7af]|[A-Za-z]+(?=[\u3040-\ud7af])|{_WORD}"
-    found = list(re.finditer(pattern, start))
+    tokens = list(re.finditer(pattern, start))
     try:
         local = times.parse(now).astimezone().replace(tzinfo=None, second=0, microsecond=0, fold=0)
-        words = Words([word[0] for word in found], local)
-        if not any(words[at] in _TRIGGERS or not words[at].isalpha() for at in range(len(found))):
+        words = Words([word[0] for word in tokens], local)
+        if not any(words[at] in _TRIGGERS or not words[at].isalpha() for at in range(len(tokens))):
             return None
-        if len(found) == 1 and words[0] in known.MONTH_NUMBERS:
+        if len(tokens) == 1 and words[0] in known.MONTH_NUMBERS:
             return None  # a search for the word itself
         at = 0
-        while at < len(found):
+        while at < len(tokens):
             reading = _read_phrase(words, at)
             if reading and not (_is_schedule(words, at, reading) or _is_bare_weekday(words, at, reading)):
-                return _make_phrase(query, found, words, at, reading)
+                return _make_phrase(query, tokens, words, at, reading)
             at = reading.end if reading else at + 1
     except (ValueError, OverflowError, Invalid):
         return None  # a period outside the years 1 to 9999
@@ -90,7 +90,7 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
 
 
 def _is_schedule(words: Words, at: int, reading: Reading) -> bool:
-    """Whether a phrase is a deadline or recurs: "by Friday", "every Monday", "invoices go out on the 3rd"."""
+    """Check whether a phrase is a deadline or recurs: "by Friday", "every Monday", "invoices go out on the 3rd"."""
     if words[at - 1 - (words[at - 1] == "the")] in _NOT_PAST:
         return True
     is_lone_day = reading.end == at + 1 and words[at - 1] == "the" and words[at][:1].isdigit()
@@ -98,7 +98,7 @@ def _is_schedule(words: Words, at: int, reading: Reading) -> bool:
 
 
 def _is_bare_weekday(words: Words, at: int, reading: Reading) -> bool:
-    """Whether a weekday is a word to search for, as in "deploy tuesday", but not in "what broke Tuesday"."""
+    """Check whether a weekday is just a search word, as in "deploy tuesday" but not "what broke Tuesday"."""
     is_alone = reading.end == at + 1 and words[at] in known.WEEKDAYS
     if not is_alone or words[at - 1] in known.PREPOSITIONS:
         return False
@@ -106,19 +106,19 @@ def _is_bare_weekday(words: Words, at: int, reading: Reading) -> bool:
 
 
 def find_expiry(phrase: TimePhrase, now: str) -> str:
-    """The time from which a phrase may mean another period: the next midnight, or for hours the next minute."""
+    """Return when a phrase may come to mean another period: the next midnight, or for hours the next minute."""
     is_whole_days = phrase.since == EARLIEST or times.read_span("today", phrase.since)[0] == phrase.since
     return times.next_midnight(now) if is_whole_days else times.later(f"{now[:17]}00.000000Z", seconds=60)
 
 
-def _make_phrase(query: str, found: list[re.Match[str]], words: Words, at: int, reading: Reading) -> TimePhrase:
+def _make_phrase(query: str, tokens: list[re.Match[str]], words: Words, at: int, reading: Reading) -> TimePhrase:
     first = at - (words[at - 1] == "the")
     first -= words[first - 1] in known.PREPOSITIONS
     first -= words[first - 1] in _LEAD_INS
-    start, end = found[first].start(), found[reading.end - 1].end()
+    start, end = tokens[first].start(), tokens[reading.end - 1].end()
     core = " ".join(words[place] for place in range(at, reading.end))
     (since, until), *others = (
-        (EARLIEST if span[0] == datetime.min else _store(span[0]), _store(span[1]))  # noqa: DTZ901 - local times
+        (EARLIEST if span[0] == datetime.min else _to_stored_time(span[0]), _to_stored_time(span[1]))  # noqa: DTZ901 - local times
         for span in reading.spans
     )
     rest = " ".join(f"{query[:start]} {query[end:]}".split()).replace(" ?", "?").lstrip(",: ")
@@ -129,12 +129,12 @@ def _make_phrase(query: str, found: list[re.Match[str]], words: Words, at: int, 
     return TimePhrase(query[start:end], rest, since, until, tuple(others), spellings, tense, is_date, is_past)
 
 
-def _store(local: datetime) -> str:
+def _to_stored_time(local: datetime) -> str:
     return times.canonical(local.astimezone())
 
 
 def _find_tense(words: Words) -> Tense:
-    """The tense of the first verb that shows one."""
+    """Return the tense of the first verb that shows one."""
     for at in range(len(words.typed)):
         if words[at] in _PAST or (words[at] in {"have", "has"} and words[at + 1] in {"we", "i", "you", "been"}):
             return "past"
@@ -146,7 +146,7 @@ def _find_tense(words: Words) -> Tense:
 
 
 def _read_phrase(words: Words, at: int) -> Reading | None:
-    """Read a period with the words that change it: since, before, between."""
+    """Parse a period together with modifiers such as "since", "before" and "between"."""
     word = words[at]
     if word in {"between", "from"} and (both := _read_range(words, at + 1, {"and", "to", "until", "till", "through"})):
         return both
@@ -165,7 +165,7 @@ def _read_phrase(words: Words, at: int) -> Reading | None:
 
 
 def _read_range(words: Words, at: int, joints: set[str]) -> Reading | None:
-    """Two periods and the time between them. A missing year is the one that makes the range shortest."""
+    """Parse two periods into the range that spans them. A missing year is chosen to make the range shortest."""
     first = _read_period(words, at, is_expected=True)
     if first is None or words[first.end] not in joints:
         return None
@@ -184,7 +184,7 @@ def _read_range(words: Words, at: int, joints: set[str]) -> Reading | None:
 
 
 def _read_period(words: Words, at: int, *, is_expected: bool) -> Reading | None:
-    """Read a span, or a part of it or next to it: "late May", "the first week of June", "the week before May 3"."""
+    """Parse a span or one derived from it: "late May", "the first week of June", "the week before May 3"."""
     at = words.skip(at, "the")
     word, following = words[at], words[at + 1]
     if word in _PARTS and (inner := _read_inner(words, words.skip(at + 1, "of"))):
@@ -211,7 +211,7 @@ def _read_inner(words: Words, at: int) -> Reading | None:
 
 
 def _take_part(span: Span, low: float, high: float) -> Span:
-    """A part of a span in whole days; a single day stays whole."""
+    """Return a fraction of a span, in full days. A single day is not divided."""
     start, end = span
     days = (end - start).days
     return span if days <= 1 else (start + DAY * int(days * low), end - DAY * int(days * (1 - high)))

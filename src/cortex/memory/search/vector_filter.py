@@ -1,4 +1,4 @@
-"""The filters of a read as the vector index takes them. A store needs this without the rest of the search."""
+"""Conversion of query filters for the vector index. It is separate so that storing a fact need not import search."""
 
 from cortex.memory import lookup
 from cortex.memory.time_view import TimeView
@@ -6,12 +6,12 @@ from cortex.retrieval.index.vector_query import VectorFilter
 
 
 def vector_filter(filters: lookup.Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:
-    """Build the filter for the facts in `view`. `numbers` are those of the projects; None stands for all."""
-    chosen, given = filters.condition()
+    """Build the filter for the facts in `view`. `numbers` are the project ids, or None for all projects."""
+    filter_sql, params = filters.condition()
     visible, bindings = view.condition()
     return VectorFilter(
-        sql=f"{chosen} AND {visible}",
-        bindings={**given, **bindings},
+        sql=f"{filter_sql} AND {visible}",
+        bindings={**params, **bindings},
         projects=numbers,
         believed=view.known_at is None and view.before is None,
         apart=filters.reach.limited,

@@ -1,7 +1,7 @@
-"""Read from a text index what BM25 needs of some projects: their matching rows, phrase counts and row lengths.
+"""BM25 statistics of selected projects, read from the full-text index: matching rows, phrase counts, row lengths.
 
-SQLite does the work for each row. There are several ways to read the same numbers, and the choice depends on the size
-of other projects. They must agree exactly, so all numbers are integers.
+SQLite does the per-row work. There are several ways to read the same numbers, and the choice depends on the size of
+other projects. All ways must agree exactly, so all numbers are integers.
 """
 
 import operator
@@ -18,23 +18,23 @@ from cortex.memory.change_versions import Versions, read_versions
 from cortex.retrieval.index import full_text
 from cortex.retrieval.index.full_text import Index
 
-# How many matches are read for one query. Each phrase has an equal share.
+# The number of matches read for one query. Each phrase gets an equal share.
 MATCHES_MAX = 200_000
-# A query names so many projects at most. With more, it is faster to look up the project of each match.
+# The most projects that a query lists. With more, it is faster to look up the project of each match.
 PROJECTS_NAMED_MAX = 20
-# The same is faster if the matches are less than this share of the named projects' rows, which a query passes over.
+# That lookup is also faster if the matches are fewer than this fraction of the listed projects' rows.
 LOOKUP_SHARE = 0.1
-# Projects with less than this share of the rows are counted by a callback for each of their own matches. That costs
-# about ten times as much as to pass an occurrence in SQLite's list, which includes all other projects.
+# Projects with less than this fraction of all rows are counted by a callback for each of their matches. A callback
+# costs about ten times as much as an entry in SQLite's occurrence list, but that list covers all projects.
 CALLBACK_SHARE = 0.08
-# An occurrence in a column of weight 1 counts so much. That makes all weights integers.
+# The value of one occurrence in a column of weight 1. This scale makes all weights integers.
 UNITS = 10
 
 _VERSIONS = "SELECT p.id, p.version, p.altered FROM json_each(?) AS j CROSS JOIN project AS p ON p.id = j.value"
 _OTHER_PROJECTS = "SELECT json_group_array(id) FROM project WHERE id NOT IN (SELECT value FROM json_each(?))"
 
 _has_callback: WeakSet[Tx] = WeakSet()
-# For each connection and project: the versions at which its revisions were counted, and their number.
+# A cache of each project's revision count and the versions at which it was counted, per connection.
 _sizes: WeakKeyDictionary[Tx, dict[int, tuple[Versions, int]]] = WeakKeyDictionary()
 
 
@@ -46,14 +46,14 @@ class PhraseCounts(NamedTuple):
 
 
 class WordCounter:
-    """Counts in the rows that some projects have in one index. `rows` is the number of their revisions."""
+    """A counter of phrases in some projects' rows of one index. `rows` is the number of their revisions."""
 
     def __init__(self, tx: Tx, index: Index, projects: tuple[int, ...]) -> None:
         self._tx, self._index, self._projects = tx, index, projects
         self._weights = [round(float(weight) * UNITS) for weight in index.weights.split(",")]
         name, *arguments = full_text.TOKENIZER.split()
         self._tokenizer = tx.fts5_tokenizer(name, arguments)
-        # If the other projects are fewer, it is faster to name those and leave them out.
+        # If there are fewer other projects, it is faster to list and exclude those.
         self._names_others = 2 * len(projects) > integer(tx, "SELECT count(*) FROM project")
         self._named = tuple(self._read_json(_OTHER_PROJECTS, _encode(projects))) if self._names_others else projects
         self.rows, total = _count_revisions(tx, projects), integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
@@ -61,17 +61,17 @@ class WordCounter:
         self._is_small = self.rows < CALLBACK_SHARE * total
 
     def count_phrases(self, phrases: list[str]) -> list[PhraseCounts]:
-        """Count each phrase in the rows that have it. Of a phrase with very many rows, only the latest are read."""
-        most = MATCHES_MAX // len(phrases)
-        listed = [[] if self._is_small else self._list_occurrences(phrase, most) for phrase in phrases]
+        """Count each phrase in the rows that contain it. For a very common phrase, only the latest rows are read."""
+        limit = MATCHES_MAX // len(phrases)
+        listed = [[] if self._is_small else self._list_occurrences(phrase, limit) for phrase in phrases]
         inside = self._keep_inside(set().union(*(rows for columns in listed for rows in columns)), phrases)
         return [
-            self._weigh_columns(columns, inside) if columns else self._count_by_callback(phrase, most)
+            self._weigh_columns(columns, inside) if columns else self._count_by_callback(phrase, limit)
             for phrase, columns in zip(phrases, listed, strict=True)
         ]
 
     def read_lengths(self, rows: Collection[int]) -> dict[int, int]:
-        """The number of tokens in each of these rows."""
+        """Return the number of tokens in each of these rows."""
         sizes: Any = self._tx.execute(
             "SELECT group_concat(hex(d.sz)) FROM json_each(?) AS j"
             f" LEFT JOIN {self._index.table}_docsize AS d ON d.id = j.value",
@@ -80,33 +80,33 @@ class WordCounter:
         lengths = {size: _sum_varints(bytes.fromhex(size)) for size in set(sizes)}
         return dict(zip(rows, map(lengths.__getitem__, sizes), strict=True))
 
-    def _list_occurrences(self, phrase: str, most: int) -> list[list[int]]:
-        """For each searched column, the row of every occurrence in the whole index.
+    def _list_occurrences(self, phrase: str, limit: int) -> list[list[int]]:
+        """Return, for each searched column, the row of every occurrence in the entire index.
 
-        Empty if there are `most` or more, or if the phrase is not one token.
+        The result is empty if there are `limit` or more occurrences, or if the phrase is not a single token.
         """
         text = phrase.removesuffix(" *").strip('"').encode()
         tokens: Any = self._tokenizer(
             text, apsw.FTS5_TOKENIZE_QUERY, None, include_offsets=False, include_colocated=False
         )
-        # The stemmer works on bytes. If it cuts a character in two, the token that Python gets is not the indexed one.
+        # The stemmer works on bytes. If it splits a character, the token that Python gets differs from the indexed one.
         if len(tokens) != 1 or "\N{REPLACEMENT CHARACTER}" in tokens[0]:
             return []
         terms = "term >= ?1 AND term <= ?1 || x'ff'" if phrase.endswith("*") else "term = ?1"
         lists = ", ".join(f"json_group_array(doc) FILTER (WHERE col = '{name}')" for name in self._index.searched)
         total, *columns = self._tx.execute(
             f"SELECT count(*), {lists} FROM (SELECT doc, col FROM {self._index.table}_instance WHERE {terms} LIMIT ?2)",
-            (tokens[0], most),
+            (tokens[0], limit),
         ).get
-        return [msgspec.json.decode(rows) for rows in columns] if total < most else []
+        return [msgspec.json.decode(rows) for rows in columns] if total < limit else []
 
     def _keep_inside(self, rows: set[int], phrases: list[str]) -> set[int]:
-        """Those of the rows that are in the projects. Each row has one of the phrases."""
+        """Return the rows that belong to the projects. Each row must contain one of the phrases."""
         named = self._named
         if not rows or not named:
             return rows
         if len(named) > PROJECTS_NAMED_MAX or len(rows) < LOOKUP_SHARE * self._named_rows:
-            found = self._read_json(
+            matches = self._read_json(
                 "SELECT json_group_array(r.id) FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
                 " WHERE +r.project_id IN (SELECT value FROM json_each(?))",
                 _encode(list(rows)),
@@ -114,18 +114,26 @@ class WordCounter:
             )
         else:
             table, match = self._index.table, full_text.match_phrases(phrases, named, self._index)
-            found = self._read_json(f"SELECT json_group_array(rowid) FROM {table} WHERE {table} MATCH ?", match)
-        return rows.difference(found) if self._names_others else rows.intersection(found)
+            matches = self._read_json(f"SELECT json_group_array(rowid) FROM {table} WHERE {table} MATCH ?", match)
+        return rows.difference(matches) if self._names_others else rows.intersection(matches)
 
     def _weigh_columns(self, columns: list[list[int]], inside: set[int]) -> PhraseCounts:
         counts: dict[int, int] = {}
         for weight, rows in zip(self._weights, columns, strict=False):
             if rows:
-                own = {row: count * weight for row, count in Counter(filter(inside.__contains__, rows)).items()}
-                counts = counts | own | {row: own[row] + counts[row] for row in own.keys() & counts} if counts else own
+                column_counts = {
+                    row: count * weight for row, count in Counter(filter(inside.__contains__, rows)).items()
+                }
+                counts = (
+                    counts
+                    | column_counts
+                    | {row: column_counts[row] + counts[row] for row in column_counts.keys() & counts}
+                    if counts
+                    else column_counts
+                )
         return PhraseCounts(counts, len(counts))
 
-    def _count_by_callback(self, phrase: str, most: int) -> PhraseCounts:
+    def _count_by_callback(self, phrase: str, limit: int) -> PhraseCounts:
         tx, table = self._tx, self._index.table
         if tx not in _has_callback:
             tx.register_fts5_function("weigh_last_phrase", _weigh_last_phrase)
@@ -142,10 +150,10 @@ class WordCounter:
             bindings = (full_text.match_phrases([phrase], self._projects, self._index),)
         weighed = f"weigh_last_phrase({table}, {', '.join(map(str, self._weights))})"
         rows: Any = tx.execute(
-            f"SELECT f.rowid, {weighed} FROM {matches} ORDER BY f.rowid DESC LIMIT ?", (*bindings, most)
+            f"SELECT f.rowid, {weighed} FROM {matches} ORDER BY f.rowid DESC LIMIT ?", (*bindings, limit)
         )
         counts = dict(rows)
-        is_complete = len(counts) < most
+        is_complete = len(counts) < limit
         return PhraseCounts(
             counts, len(counts) if is_complete else integer(tx, f"SELECT count(*) FROM {matches}", bindings)
         )
@@ -155,23 +163,23 @@ class WordCounter:
 
 
 def _count_revisions(tx: Tx, projects: tuple[int, ...]) -> int:
-    """Counting reads an index entry for each revision, so a project is counted again only when it has changed."""
+    """Count the projects' revisions. Counting scans an index, so each count is cached until its project changes."""
     sizes, of_file = _sizes.setdefault(tx, {}), read_versions(tx, ())
     rows: list[Any] = tx.execute(_VERSIONS, (_encode(projects),)).fetchall()
-    for project, *own in rows:
-        versions = (*of_file, *own)
+    for project, *project_versions in rows:
+        versions = (*of_file, *project_versions)
         if project not in sizes or sizes[project][0] != versions:
             sizes[project] = versions, integer(tx, "SELECT count(*) FROM revision WHERE project_id = ?", (project,))
     return sum(sizes[project][1] for project, *_ in rows)
 
 
 def _weigh_last_phrase(api: apsw.FTS5ExtensionApi, *weights: Any) -> int:
-    """The phrases before the last one name projects."""
+    """Return the weighted count of the last phrase in a row. The earlier phrases only select projects."""
     return sum(map(operator.mul, weights, map(len, api.phrase_locations(api.phrase_count - 1))))
 
 
 def _sum_varints(packed: bytes) -> int:
-    """The sum of the column sizes in a row of FTS5's `docsize` table."""
+    """Sum the column sizes in a row of FTS5's `docsize` table."""
     total = number = 0
     for byte in packed:
         number = number << 7 | byte & 0x7F

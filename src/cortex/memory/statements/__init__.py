@@ -1,1 +1,1 @@
-"""Comparing what two texts state: the same, something that cannot both hold, or something else."""
+"""Comparison of two statements, to find paraphrases and contradictions."""

@@ -1,7 +1,7 @@
-"""Whether two statements are paraphrases or cannot both hold. A suggestion for a person, never a reason to drop one.
+"""Detection of paraphrases and contradictions. Results are suggestions for a person, and never remove a fact.
 
-Similarity, of vectors or of words, says that two statements are about the same thing. The words in which they differ
-say how: another value for the same subject is a conflict, another subject is another statement.
+Similar vectors or words show that two statements have the same topic. The differing words decide the relation: another
+value for the same subject is a conflict, and another subject makes them unrelated.
 """
 
 import functools
@@ -15,20 +15,20 @@ from cortex.retrieval.index import unspaced
 
 Relation = Literal["paraphrase", "denial", "other value"]
 
-# From this cosine on two statements are about the same thing, and from the next they may say it in other words.
+# From the first cosine, two statements have the same topic. From the second, they may be paraphrases.
 RELATED_COSINE = 0.70
 _PARAPHRASE_COSINE = 0.80
-# The share of their terms that paraphrases have in common: with vectors that agree, and without vectors.
+# The fraction of terms that paraphrases must share, with similar vectors and without vectors.
 _OVERLAP_WITH_VECTORS = 0.2
 _OVERLAP_ALONE = 0.66
-# The terms that only one of two paraphrases has.
+# The most terms that may appear in only one of two paraphrases.
 _OWN_TERMS_MAX = 5
 _CACHED_WORDS = 1 << 15
 
 _WORD = re.compile(r"\w+(?:[-.:/]\w+)*[+#]*|[<>]")
 _CONTRACTION = re.compile(r"(?:\bca|\bwo)?n['’]t\b|\bcannot\b")
 _ENDING = re.compile(r"(?<=\w{3})(?:ing|ed|e?s(?<!ss)|e)\Z")
-# Sentences that leave out what they are about, as those of a manual do: "Returns …", "This is …".
+# Sentences that omit their subject, as in reference documentation: "Returns …", "This is …".
 _NO_SUBJECT = re.compile(
     r"(?:Returns:?|Return (?:an?|the)|Args:|Outputs|Raises|Yields|This is|Same|Defaults? (?:is|to)) (?!are |is )"
 )
@@ -40,16 +40,16 @@ _NUMBER, _NAME, _SCOPE = "number", "name", "scope"
 
 
 class Term(NamedTuple):
-    """A word that carries meaning. `kind` is the sort of value it is ("number", "monday"), or empty."""
+    """A content word. `kind` is its category of value ("number", "monday"), or empty."""
 
     stem: str
     kind: str
 
 
 class ParsedStatement(NamedTuple):
-    """The terms of a text in their order; the first `subject_length` stand before its verb.
+    """The terms of a text in order. The first `subject_length` terms precede the verb.
 
-    `single_valued`: it leaves no room for a second value, as "listens on" does and "supports" does not.
+    `single_valued` is true if the verb excludes a second value, as "listens on" does and "supports" does not.
     """
 
     terms: tuple[Term, ...]
@@ -57,18 +57,18 @@ class ParsedStatement(NamedTuple):
     subject_length: int
     negated: bool
     single_valued: bool
-    # Its function words and negations in their order, without the terms.
+    # The function words and negations in order, without the terms.
     frame: str
 
 
 def parse_statement(text: str) -> ParsedStatement | None:
-    """What a text is compared by; None where it is too long to be one statement, or has fewer than two terms."""
+    """Parse a text for comparison. Return None if it is too long for one statement or has fewer than two terms."""
     if len(text) > STATEMENT_CHARS_MAX:
         return None
     words = _split_words(text)
     lowered = [word.lower() for word in words]
     verb = _find_verb(lowered)
-    # German writes every noun with a capital.
+    # German capitalises every noun, so capitals do not indicate names.
     has_names = lists.GERMAN_WORDS.isdisjoint(lowered)
     terms: list[Term] = []
     frame: list[str] = []
@@ -111,7 +111,7 @@ def _split_words(text: str) -> list[str]:
 
 
 def _find_verb(words: list[str]) -> int:
-    """The place of the first verb; the middle of the sentence where none is known."""
+    """Return the position of the first known verb, or else the middle of the sentence."""
     for place in range(1, len(words)):
         if words[place] in _VERBS and words[place - 1] not in lists.ARTICLES:
             is_noun = words[place] not in lists.AUXILIARIES and not _VERBS.isdisjoint(words[place + 1 : place + 2])
@@ -150,7 +150,7 @@ def _make_term(word: str, capitalized: bool) -> Term:
 
 
 def compare_statements(one: ParsedStatement, other: ParsedStatement, cosine: float | None) -> Relation | None:
-    """How two statements relate, if they do. `cosine` is that of their vectors, where they were found by them."""
+    """Return the relation of two statements, if any. `cosine` is None unless they were matched by vectors."""
     shared = len(one.stems & other.stems)
     overlap = shared / (len(one.stems) + len(other.stems) - shared)
     if overlap < _OVERLAP_WITH_VECTORS:
@@ -184,10 +184,11 @@ def _values_conflict(
     differences: tuple[list[Term], list[Term]],
     cosine: float | None,
 ) -> bool:
-    """Whether the values of the kinds in `clashes` are given for the same thing."""
+    """Check whether the differing values of the kinds in `clashes` describe the same thing."""
     if one.negated or other.negated or not (one.single_valued and other.single_valued):
         return False
-    # With two kinds, one says what the other is for: "Go with tabs", "Python with spaces". A unit goes with its number.
+    # With two differing kinds, one qualifies the other: "Go with tabs", "Python with spaces". A number and its unit
+    # count as one.
     if len(clashes - lists.UNIT_GROUPS if _NUMBER in clashes else clashes) > 1:
         return False
     if min(sum(term.kind == _NUMBER for term in terms) for terms in differences) > 1:
@@ -196,7 +197,7 @@ def _values_conflict(
     if any(term.kind == _SCOPE for term in (*ours, *theirs)):
         return False
     if _NAME in clashes:
-        # Any two names clash, so all else must be the same.
+        # Any two names differ, so everything else must be equal.
         takes_many = not lists.MANY_NAMED_VERBS.isdisjoint([*one.stems, *one.frame.split()])
         return not (ours or theirs or takes_many) and one.subject_length > 0 and min(map(len, differences)) == 1
     if not ours and not theirs:
@@ -205,16 +206,16 @@ def _values_conflict(
 
 
 def _swaps_a_word(one: ParsedStatement, other: ParsedStatement) -> bool:
-    """Whether they are one sentence with other words put in: vectors hardly notice, but the meaning changes."""
+    """Check whether two sentences differ only by substituted words, which changes the meaning but barely the vector."""
     if len(one.terms) != len(other.terms) or one.frame != other.frame:
         return False
     return any(ours.stem != theirs.stem for ours, theirs in zip(one.terms, other.terms, strict=True))
 
 
 def _compare_order(one: ParsedStatement, other: ParsedStatement) -> Relation | None:
-    """Of statements with the same terms: "A calls B" is not "B calls A", nor "to" the same as "from"."""
+    """Compare statements with the same terms: "A calls B" differs from "B calls A", and "to" from "from"."""
     ours, theirs = (" ".join(term.stem for term in each.terms) for each in (one, other))
-    # A phrase that moved from the end to the front leaves the order otherwise as it was.
+    # A phrase that moved from the end to the front does not count as a change of order.
     is_in_order = ours == theirs or (len(one.terms) > 2 and not one.negated and ours in f"{theirs} {theirs}")
     if one.frame == other.frame and not is_in_order:
         if one.negated and one.terms[-1].kind and one.terms[-1].kind == other.terms[-1].kind:

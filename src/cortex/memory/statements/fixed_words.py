@@ -5,7 +5,7 @@ import re
 from cortex.memory.statements import statement_words as lists
 
 _LETTERS = re.compile(r"[^\W\d_]+")
-# Every run of letters that a rewrite can add or remove. "ca" and "wo" are what is left of "can't" and "won't".
+# Every run of letters that normalisation can add or remove. "ca" and "wo" are the remains of "can't" and "won't".
 _REWRITTEN = frozenset(
     _LETTERS.findall(
         repr([lists.NUMBERS, lists.SPELLINGS, lists.PHRASES, lists.SAME_VERBS, lists.PARTICIPLES, lists.PRESENT_FORMS])
@@ -14,5 +14,5 @@ _REWRITTEN = frozenset(
 
 
 def list_fixed_words(text: str) -> frozenset[str]:
-    """The words that no rewrite touches. Texts with the same normal form have the same, and these cost much less."""
+    """Return the words that normalisation never changes. Texts with the same normal form have the same set."""
     return frozenset(_LETTERS.findall(text.lower().replace("’", "'").replace("n't", " "))) - _REWRITTEN

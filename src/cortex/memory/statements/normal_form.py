@@ -1,15 +1,15 @@
-"""One form for texts that surely say the same, so that equal forms can be folded without losing anything.
+"""A normal form for statements. Texts with the same form certainly say the same, and can be folded safely.
 
-Only rewrites that keep the meaning are made: case, articles, contractions, numbers in words, a few synonyms, the
-passive voice, and a phrase of time or place at the front. All other words, symbols and their order must be the same.
-Vectors are of no use here: a model puts "port 8080" nearer to "port 9090" than to most paraphrases.
+Only meaning-preserving rewrites apply: case, articles, contractions, spelled-out numbers, a few synonyms, the passive
+voice, and a leading phrase of time or place. All other words and symbols, and their order, must be equal. Vectors would
+not work, because a model puts "port 8080" nearer to "port 9090" than to most paraphrases.
 """
 
 import re
 
 from cortex.memory.statements import statement_words as lists
 
-# Longer texts are more than a statement or two: they must be the same but for white space.
+# Longer texts are not normalised, and match only if they are equal apart from whitespace.
 STATEMENT_CHARS_MAX = 500
 
 # Quoted code, a word with the symbols in it, or punctuation.
@@ -21,7 +21,6 @@ _OPENERS = frozenset({"on", "in", "at", "before", "after", "during", "every", "d
 
 
 def normalize_statement(text: str) -> tuple[str, ...]:
-    """The normal form of a text."""
     if len(text) > STATEMENT_CHARS_MAX:
         return tuple(text.split())
     words = _unify_words(_split_words(text))
@@ -30,13 +29,13 @@ def normalize_statement(text: str) -> tuple[str, ...]:
 
 
 def _split_words(text: str) -> list[str]:
-    """Plain words in lower case; flags, paths, units and identifiers as they are written."""
+    """Split a text into words. Plain words are lowercased, while flags, paths, units and identifiers are not."""
     words: list[str] = []
     text = text.replace("’", "'").strip()
     # The dot of "git add ." is a word.
     if text.endswith((".", "!", "。")) and text[-2:-1] not in " ./":
         text = text[:-1]
-    # Among other words, DEBUG may be another thing than debug.
+    # In mixed-case text, DEBUG may mean something other than debug.
     is_shouted = text.isupper()
     for written in _TOKEN.findall(text):
         lowered = written.lower()
@@ -65,7 +64,7 @@ def _unify_words(words: list[str]) -> list[str]:
 
 
 def _move_opener_to_end(words: list[str]) -> list[str]:
-    """Turn "on Sundays, it is reset" into "it is reset on Sundays", where there is one clause for it to belong to."""
+    """Turn "on Sundays, it is reset" into "it is reset on Sundays", if the sentence has a single clause."""
     if "," not in words or words[0] not in _OPENERS:
         return words
     comma = words.index(",")
@@ -89,7 +88,7 @@ def _make_active(words: list[str]) -> list[str]:
 
 
 def _unify_verbs(words: list[str]) -> list[str]:
-    """Drop articles, and choose one of the verbs that are synonyms before the word that follows them."""
+    """Drop articles, and replace verbs with a canonical synonym if the next word allows it."""
     unified: list[str] = []
     for before, word, after in zip(["", *words], words, [*words[1:], ""], strict=False):
         if word in lists.ARTICLES and after not in {"", "few", "little"}:

@@ -1,4 +1,4 @@
-"""Finds the paraphrases and conflicts among many statements, comparing each with a few candidates only."""
+"""Search for paraphrases and conflicts among many statements. Each is compared with only a few candidates."""
 
 import itertools
 from collections import Counter, defaultdict
@@ -7,15 +7,15 @@ from typing import NamedTuple
 
 from cortex.memory.statements.comparison import RELATED_COSINE, ParsedStatement, Relation, compare_statements
 
-# A statement is filed under each pair of its rarest terms, and compared with the last few that are filed there.
+# A statement is indexed under each pair of its rarest terms, and compared with the last few entries under that pair.
 _RARE_TERMS = 3
 _CANDIDATES_PER_KEY = 4
-# So many statements that differ in one value are a list ("room 1 …", "room 2 …") rather than a dispute.
+# This many statements that differ in one value form a list ("room 1 …", "room 2 …") and are not in conflict.
 _SERIES_MIN = 5
 
 
 class StoredVector(NamedTuple):
-    """The vector of a whole text, and the number of the embedder that made it."""
+    """The vector of an entire text, and the id of its embedder."""
 
     embedder: int
     codes: bytes
@@ -24,9 +24,9 @@ class StoredVector(NamedTuple):
 def find_related(
     statements: Sequence[ParsedStatement], vectors: Sequence[StoredVector | None]
 ) -> Iterator[tuple[int, int, Relation]]:
-    """(earlier place, later place, relation) of the statements that relate; `vectors` has an entry for each."""
+    """Yield (earlier index, later index, relation) for related statements. `vectors` has one entry per statement."""
     cosines = dict(_pair_by_vectors(vectors))
-    outlines = [_outline(each) for each in statements]
+    outlines = [_hash_outline(each) for each in statements]
     by_words = (pair for pair in _pair_by_words(statements, outlines) if pair not in cosines)
     series = Counter(outline for outline, _ in set(zip(outlines, (each.stems for each in statements), strict=True)))
     for one, other in itertools.chain(cosines, by_words):
@@ -37,8 +37,8 @@ def find_related(
             yield one, other, relation
 
 
-def _outline(statement: ParsedStatement) -> int:
-    """The same for statements that differ only in the values after their subject."""
+def _hash_outline(statement: ParsedStatement) -> int:
+    """Return a hash that is equal for statements that differ only in the values after their subject."""
     subject, rest = statement.terms[: statement.subject_length], statement.terms[statement.subject_length :]
     return hash(frozenset([*(term.stem for term in subject), *(term.kind or term.stem for term in rest)]))
 

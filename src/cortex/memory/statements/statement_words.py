@@ -1,4 +1,4 @@
-"""The word lists by which statements are compared. English, but for negations, weekdays and common function words."""
+"""Word lists for comparing statements. Only negations, weekdays and function words cover other languages."""
 
 
 def _split_words(text: str) -> frozenset[str]:
@@ -6,7 +6,7 @@ def _split_words(text: str) -> frozenset[str]:
 
 
 def _map_to_first(groups: str) -> dict[str, str]:
-    """Each word of the comma-separated groups, mapped to the first of its group."""
+    """Map each word in the comma-separated groups to the first word of its group."""
     return {word: words[0] for words in map(str.split, groups.split(",")) for word in words}
 
 
@@ -21,7 +21,7 @@ NUMBERS = _map_to_first("""
     1st first, 3rd third, 4th fourth, 5th fifth, 10th tenth
 """)
 
-# Words and phrases that can replace each other without changing what is said.
+# Words and phrases that are interchangeable without a change of meaning.
 SPELLINGS = _map_to_first("""
     every each, database db, postgresql postgres, kubernetes k8s, repository repo, documentation docs, folder directory,
     configuration config, application app, maximum max, minimum min, color colour, behavior behaviour, email e-mail
@@ -31,13 +31,14 @@ PHRASES = {
     ("every", "week"): "weekly", ("every", "month"): "monthly", ("every", "hour"): "hourly", ("by", "hand"): "manually",
     ("prior", "to"): "before", ("located", "in"): "in", ("pull", "request"): "pr", ("pull", "requests"): "prs",
 }  # fmt: skip
-# Next to these a word is a name, to be taken letter for letter: "the db folder", "is called docs".
+# A word next to one of these is a name and must not be normalised: "the db folder", "is called docs".
 NAMING_VERBS = _split_words("called named run make use say write")
 NAMING_WORDS = NAMING_VERBS | _split_words("""
     name folder directory file module package branch table column field key flag option command function
     variable label tag target host user service container not
 """)
-# By the word that must follow, if any: "kept in Redis" is "stored in Redis", but "keep it" is not "store it".
+# Synonyms, keyed by verb and required next word: "kept in Redis" equals "stored in Redis", but "keep it" is not "store
+# it".
 SAME_VERBS = {
     ("requires", None): "needs", ("require", None): "need", ("required", "for"): "needed", ("required", "to"): "needed",
     ("kept", "in"): "stored", ("saved", "in"): "stored", ("keeps", "its"): "stores", ("keep", "their"): "store",
@@ -60,7 +61,7 @@ _REGULAR_VERBS = _split_words("""
 
 
 def add_ending(verb: str, ending: str) -> str:
-    """A verb with "s" or "d", spelled as English wants it."""
+    """Add "s" or "d" to a verb, following English spelling rules."""
     if verb.endswith("y") and verb[-2] not in "aeou":
         return f"{verb[:-1]}ie{ending}"
     needs_e = verb.endswith(("s", "sh", "ch", "o")) if ending == "s" else not verb.endswith("e")
@@ -72,7 +73,7 @@ PARTICIPLES = {add_ending(verb, "d"): verb for verb in _REGULAR_VERBS} | {
 }
 PRESENT_FORMS = {form: verb for verb in PARTICIPLES.values() for form in (verb, add_ending(verb, "s"))}
 
-# What follows is for suggestions alone, which a person checks: these words are close, not the same.
+# The lists below are used only for suggestions that a person checks, because these words are similar but not equal.
 CLOSE_WORDS = _map_to_first("""
     need require, store keep save persist, start begin, delete remove purge, prefer like love favor,
     short brief concise, answer reply response, maximum limit most, deploy deployment, night nightly,
@@ -89,14 +90,14 @@ NEGATIONS = _split_words("""
     not no never none nor neither nothing nobody without forbidden prohibited banned avoid nicht kein keine keinen nie
     niemals nunca pas jamais não не нет никогда нельзя 不 没 沒 안 않
 """)
-# Verbs that hold for many objects at once: "supports CSV" does not deny "supports JSON".
+# Verbs that allow many objects at once: "supports CSV" does not contradict "supports JSON".
 MANY_VALUED_VERBS = _split_words("""
     like love hate speak support accept contain include depend call import export provide review own maintain handle
     has have can may was were see
 """)
-# These take one version or one database, but any number of names: "needs Docker" and "needs Java".
+# These verbs allow one version or database, but any number of names: "needs Docker" and "needs Java".
 MANY_NAMED_VERBS = _split_words("need use uses ask")
-# A statement holds for one word of a group at most.
+# The words in each group are mutually exclusive.
 EXCLUSIVE_WORDS = _map_to_first("""
     monday tuesday wednesday thursday friday saturday sunday,
     montag dienstag mittwoch donnerstag freitag samstag sonntag,
@@ -108,7 +109,7 @@ EXCLUSIVE_WORDS = _map_to_first("""
     uppercase lowercase, single double, mutable immutable, cents euros dollars
 """)
 UNIT_GROUPS = frozenset({"ms", "kb", "cents"})
-# Statements that differ in these are about different things.
+# Statements that differ in one of these words are about different things.
 SCOPE_WORDS = _split_words("""
     production staging development local linux windows macos android ios minimum maximum frontend backend mobile desktop
 """)

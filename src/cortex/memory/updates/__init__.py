@@ -1,1 +1,1 @@
-"""Derived data that keeps a memory current: passing status, repeats, and links from a fact to later ones."""
+"""Derived data that keeps results current: status reports, repeats, and links from a fact to its updates."""

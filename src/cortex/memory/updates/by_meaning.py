@@ -1,4 +1,4 @@
-"""Find the neighbours of facts by their stored vectors. Imported only where there are some, since it loads NumPy."""
+"""Search for a fact's neighbours by stored vectors. It loads NumPy, so it is imported only if vectors exist."""
 
 import base64
 import json
@@ -23,14 +23,14 @@ from cortex.retrieval.index.vector_store import PASSAGE
 
 NEIGHBOURS_MAX = 20
 OUTCOME_NEIGHBOURS_MAX = 12
-# Up to so many facts in scope for each text, all of them are compared. That is exact, and no slower than the index.
+# With up to this many facts in scope per text, all are compared. That is exact, and no slower than the index.
 EXACT_PER_TEXT = 250
-# So many texts at once are compared with the WINDOW facts stored round them, so that a rebuild takes linear time.
+# From this many texts on, each is compared only with the WINDOW facts stored around it, so a rebuild takes linear time.
 BULK_TEXTS = 48
 WINDOW = 4_000
-# How many of the latest sessions and lessons are compared.
+# The number of recent sessions and lessons that are compared.
 OUTCOMES_MAX = 150
-# How many rows of a pool are read and decoded at once. A whole WINDOW would take 8 MB.
+# The number of rows that are read and decoded at once. An entire WINDOW would take 8 MB.
 POOL_BLOCK_ROWS = 256
 
 Near = list[tuple[int, float]]
@@ -53,7 +53,7 @@ _SESSIONS = (
 
 
 class VectorFinder:
-    """Finds neighbours in some projects of one file. `last` is the row after which a bulk load need not look."""
+    """A neighbour search in some projects of one database. A bulk load ignores the rows after `last`."""
 
     def __init__(self, tx: Tx, model: str, projects: Sequence[int], last: int, index: VectorIndex) -> None:
         self._tx, self._projects, self._last, self._index = tx, projects, last, index
@@ -61,65 +61,65 @@ class VectorFinder:
         self._bindings = {"model": model, "projects": json.dumps(list(projects))}
 
     def find(self, texts: Sequence[ComparedText]) -> list[Near]:
-        """For each text the rows and cosines of the nearest sessions and facts. For a session, only lessons count."""
+        """Return the rows and cosines of each text's nearest sessions and facts. A session's facts are only lessons."""
         facts, outcomes = ([text for text in texts if text.is_outcome == wanted] for wanted in (False, True))
         near = dict(zip(facts, self._find_facts(facts), strict=True)) if facts else {}
         if outcomes:
             lessons: list[Any] = self._tx.execute(_LESSONS, self._bindings).fetchall()
             near |= zip(outcomes, _find_nearest(outcomes, lessons, OUTCOME_NEIGHBOURS_MAX), strict=True)
         sessions = _find_nearest(texts, self._read_sessions(), OUTCOME_NEIGHBOURS_MAX)
-        return [near[text] + found for text, found in zip(texts, sessions, strict=True)]
+        return [near[text] + near_sessions for text, near_sessions in zip(texts, sessions, strict=True)]
 
     def _find_facts(self, texts: list[ComparedText]) -> list[Near]:
-        most = min(WINDOW, EXACT_PER_TEXT * len(texts))
-        counting = f"SELECT count(*) FROM (SELECT 1 FROM revision AS r WHERE {_IN_SCOPE} LIMIT {most + 1})"
-        if integer(self._tx, counting, self._bindings) <= most:
+        exact_max = min(WINDOW, EXACT_PER_TEXT * len(texts))
+        counting = f"SELECT count(*) FROM (SELECT 1 FROM revision AS r WHERE {_IN_SCOPE} LIMIT {exact_max + 1})"
+        if integer(self._tx, counting, self._bindings) <= exact_max:
             return _find_nearest(texts, self._read_pool(1 << 62), NEIGHBOURS_MAX)
         if len(texts) < BULK_TEXTS:
-            return [self._ask_index(text) for text in texts]
+            return [self._search_index(text) for text in texts]
         near = _find_nearest(texts, self._read_pool(self._last), NEIGHBOURS_MAX)
         # A text that reports a change is compared with the whole index.
         return [
-            self._ask_index(text) if text.wording.tells_of_change else found
-            for text, found in zip(texts, near, strict=True)
+            self._search_index(text) if text.wording.tells_of_change else in_window
+            for text, in_window in zip(texts, near, strict=True)
         ]
 
     def _read_pool(self, last: int) -> Iterator[Any]:
-        given = {"model": self._model, "last": last}
-        return (row for one in self._projects for row in self._tx.execute(_OF_PROJECT, {**given, "project": one}))
+        params = {"model": self._model, "last": last}
+        return (row for one in self._projects for row in self._tx.execute(_OF_PROJECT, {**params, "project": one}))
 
     def _read_sessions(self) -> list[Any]:
         pool: list[Any] = []
         for project in self._projects:
             if rows := [row_id for (row_id,) in self._tx.execute(_SESSIONS, (project, self._last))]:
-                found = self._tx.execute(f"{OUTCOME_VECTORS} LIMIT {OUTCOMES_MAX}", (json.dumps(rows), self._model))
-                pool += found
+                vectors = self._tx.execute(f"{OUTCOME_VECTORS} LIMIT {OUTCOMES_MAX}", (json.dumps(rows), self._model))
+                pool += vectors
         return pool
 
-    def _ask_index(self, text: ComparedText) -> Near:
+    def _search_index(self, text: ComparedText) -> Near:
         # A filter that rejects most rows would make the index read all of them, so turns and status are dropped later.
         narrow = VectorFilter("1", {}, tuple(self._projects), believed=True)
         hits = self._index.nearest(self._tx, _decode(text.codes)[0], PASSAGE, NEIGHBOURS_MAX, narrow)
         return [(hit.revision_id, hit.cosine) for hit in hits]
 
 
-def _find_nearest(texts: Sequence[ComparedText], pool: Iterable[Any], most: int) -> list[Near]:
-    """For each text the nearest of a pool of rows and their codes, by the nearest pair of their vectors."""
+def _find_nearest(texts: Sequence[ComparedText], pool: Iterable[Any], limit: int) -> list[Near]:
+    """Return each text's nearest rows in a pool of (row, codes), measured by the closest pair of vectors."""
     row_ids, cosines = _compare([text.codes for text in texts], pool)
     if not row_ids:
         return [[] for _ in texts]
-    most = min(most, len(row_ids))
+    limit = min(limit, len(row_ids))
     near: list[Near] = []
     for of_text in cosines:
-        places = np.argpartition(of_text, -most)[-most:]
-        # The passages of a long fact are several rows of the pool: sorted, its best one is kept.
+        places = np.argpartition(of_text, -limit)[-limit:]
+        # A long fact has one pool row per passage. Sorting ascending makes the dict keep its best one.
         ranked = sorted(zip(of_text[places].tolist(), places.tolist(), strict=True))
         near.append(list({row_ids[place]: cosine for cosine, place in ranked}.items()))
     return near
 
 
 def _compare(texts: list[bytes], pool: Iterable[Any]) -> tuple[list[int], NDArray[np.float32]]:
-    """The usable rows of a pool, and for each text its cosines with them."""
+    """Return the usable rows of a pool, and each text's cosines with them."""
     vectors = _decode(b"".join(texts))
     usable = (one for one in pool if one[1] and len(one[1]) % DIMENSION == 0)
     row_ids: list[int] = []
@@ -143,7 +143,7 @@ def _decode(codes: bytes) -> NDArray[np.float32]:
 
 
 def score_status(text: ComparedText) -> float:
-    """The log-odds that a text reports how a task stands, from its words and the English model's vector."""
+    """Return the log-odds that a text is a status report, from its words and the English model's vector."""
     by_words = zip(weights.STATUS, signals.read_status_signals(text.content), strict=True)
     return sum(weight * signal for weight, signal in by_words) + float(_decode(text.codes)[0] @ _read_direction())
 

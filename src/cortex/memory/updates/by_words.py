@@ -1,4 +1,4 @@
-"""Find the neighbours of facts without a model. Each word is looked up in a bounded number of facts."""
+"""Search for a fact's neighbours without a model. Each word is looked up in a bounded number of facts."""
 
 import heapq
 import math
@@ -18,10 +18,10 @@ CANDIDATES_MAX = 16
 _WORDS_MAX = 8
 _OUTCOME_WORDS_MAX = 40
 _FACTS_PER_WORD = 60
-# Rows so far beyond the text's own are looked at too: they may have an earlier date.
+# This many rows after the text's own row are searched too, since they may have an earlier date.
 ROWS_AHEAD = 500
 
-# A unit in common says nothing of the subject.
+# A shared unit of measure says nothing about the subject.
 _UNITS = wording.Wording("ms second minute hour day week month year kb mb gb percent").terms
 
 _WITH_WORD = (
@@ -31,17 +31,17 @@ _WITH_WORD = (
 
 
 def find_candidates(tx: Tx, text: ComparedText, projects: tuple[int, ...] | None, *, is_own_file: bool) -> list[int]:
-    """The rows that share most of a text's words. Rare words count more."""
+    """Return the rows that share the most words with a text. Rare words count more."""
     terms, parts = full_text.list_terms(text.wording.text)
-    # Long words are the rarer ones, as a rule.
+    # Long words are usually rarer.
     words = [*(word for word in terms if not word.isdigit() and word not in wording.FILLERS), *parts]
     words.sort(key=lambda word: (word not in subjects.CHOICES, -len(word), word))
     last = text.row_id + ROWS_AHEAD if is_own_file else 1 << 62
     weights: dict[int, float] = defaultdict(float)
     for word in words[: _OUTCOME_WORDS_MAX if text.is_outcome or parts else _WORDS_MAX]:
         if query := full_text.match_word(" ".join(subjects.list_alternatives(word)), projects):
-            found: Any = tx.execute(_WITH_WORD, (query, last)).fetchone()
-            rows = msgspec.json.decode(found[0])
+            row: Any = tx.execute(_WITH_WORD, (query, last)).fetchone()
+            rows = msgspec.json.decode(row[0])
             weight = math.log(1 + _FACTS_PER_WORD / (len(rows) or 1))
             for row_id in rows:
                 weights[row_id] += weight
@@ -49,7 +49,7 @@ def find_candidates(tx: Tx, text: ComparedText, projects: tuple[int, ...] | None
 
 
 def compare(one: ComparedText, other: ComparedText) -> float:
-    """The likeness of two texts. With a session, it is that of the most alike sentences, which must share two terms."""
+    """Return the similarity of two texts. A session is scored by its best sentence, which must share two terms."""
     if not (one.is_outcome or other.is_outcome):
         shared = one.wording.terms & other.wording.terms
         return 0.0 if shared and shared <= _UNITS else wording.measure_likeness(one.wording, other.wording)

@@ -1,4 +1,4 @@
-"""Decide which of its neighbours a fact repeats, and which it may update. Pure."""
+"""Pure functions that decide which neighbours a fact repeats, and which it may update."""
 
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
@@ -14,27 +14,27 @@ from cortex.settings.project_detection import USER
 
 LINKS_MAX = 3
 OUTCOME_LINKS_MAX = 3
-# So many facts that share a long run of words are boilerplate.
+# If this many facts share a long run of words, they are boilerplate.
 FORMULA_FACTS = 5
-# How many later neighbours are judged again when a fact arrives after them.
+# The number of later-dated neighbours that are judged again when an earlier-dated fact arrives.
 REJUDGED_MAX = 4
 
-# The least likeness of the most alike sentences of a session and another text.
+# The minimum similarity between a session's best sentence and another text.
 _OUTCOME_LIKENESS_MIN = {WORDS: 0.3, model_files.ENGLISH.version: 0.44, model_files.MULTILINGUAL.version: 0.58}
-# Puts those likenesses on the scale of the other scores.
+# Converts those similarities to the scale of the other scores.
 _OUTCOME_SCORE_SLOPE = 14
-# A minor text needs this score to be a later fact.
+# A minor text (probable status or boilerplate) needs this score to count as an update.
 _MINOR_SCORE_MIN = 0.5
-# Penalties to the log-odds for each minor text of a pair, and for a later section of a document.
+# Log-odds penalties for each minor text of a pair, and for an update that is a document section.
 _MINOR_PENALTY = 2.0
 _SECTION_PENALTY = 1.5
-# A text that is hardly nearer to one fact than to three others updates none of them, unless they are nearly the same.
+# A text that is barely nearer to one fact than to three others updates none of them, unless it is nearly identical.
 _MARGIN_MIN = 0.03
-# Two tools for one job are on one subject, even where the model does not know them.
+# Facts about competing tools have the same subject, even if the model does not know the tools.
 _RIVAL_TOOLS_ABOVE_MIN = 1.0
 _NEARLY_SAME = 0.85
 _FORMULA_LIKENESS_MIN = 0.4
-# Search shows a link with this score, and briefings do not.
+# Search shows a link with this score, but briefings do not.
 _DOUBTFUL_SCORE = BRIEFING_SCORE_MIN - 0.1
 _EVERYDAY_VERBS = Wording(
     "run runs running take takes took move moved keep keeps kept make makes made set sets add added change changed"
@@ -50,7 +50,7 @@ class Link(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The repeats and links of one fact. `boilerplate` has it and the facts with the same form, or is empty."""
+    """The repeats and links of one fact. `boilerplate` lists the facts that share its template, including itself."""
 
     text: ComparedText
     repeats: list[ComparedText]
@@ -59,16 +59,16 @@ class Judgement(NamedTuple):
 
 
 def judge(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> Judgement:
-    """Compare a fact with its neighbours. Sets its `group`, so that the next facts of a round see it."""
+    """Compare a fact with its neighbours. This sets its `group`, so that the round's next facts can see it."""
     if text.project != USER:
         return _judge_among(text, neighbours, model)
-    # One project at a time, so that a project that a reader may not see changes none of the links of another.
-    whole = _judge_among(text, [one for one in neighbours if one.text.project == USER], model)
+    # Judge one project at a time, so that a project hidden from a reader cannot affect the links of another.
+    combined = _judge_among(text, [one for one in neighbours if one.text.project == USER], model)
     for name in sorted({one.text.project for one in neighbours} - {USER}):
         part = _judge_among(text, [one for one in neighbours if one.text.project in {USER, name}], model)
-        whole.repeats.extend(old for old in part.repeats if old.project == name)
-        whole.links.extend(link for link in part.links if link.earlier.project == name)
-    return whole
+        combined.repeats.extend(old for old in part.repeats if old.project == name)
+        combined.links.extend(link for link in part.links if link.earlier.project == name)
+    return combined
 
 
 def _judge_among(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> Judgement:
@@ -76,11 +76,11 @@ def _judge_among(text: ComparedText, neighbours: Sequence[Neighbour], model: str
     near = _list_comparable(text, neighbours, method)
     earlier = [one for one in near if one.text.order < text.order and one.text.until >= text.since]
     observed = [one for one in earlier if text.is_outcome or one.text.is_outcome]
-    least = _OUTCOME_LIKENESS_MIN[method]
+    likeness_min = _OUTCOME_LIKENESS_MIN[method]
     links = [
-        Link(old, round(weights.LINKS[method].score_min + _OUTCOME_SCORE_SLOPE * (likeness - least), 2))
+        Link(old, round(weights.LINKS[method].score_min + _OUTCOME_SCORE_SLOPE * (likeness - likeness_min), 2))
         for old, likeness in observed[:OUTCOME_LINKS_MAX]
-        if likeness >= least
+        if likeness >= likeness_min
     ]
     if text.is_outcome:
         return Judgement(text, [], links, [])
@@ -94,14 +94,14 @@ def _judge_among(text: ComparedText, neighbours: Sequence[Neighbour], model: str
 
 
 def list_affected(text: ComparedText, neighbours: Sequence[Neighbour], model: str) -> list[ComparedText]:
-    """The nearest facts with a later date. If they were judged before this one arrived, that has to be done again."""
+    """Return the nearest later-dated facts, which must be judged again if they were judged without this one."""
     floor = weights.LINKS[model if text.codes else WORDS].floor
     later = [one for one in neighbours if one.text.order > text.order and one.likeness >= floor]
     return [one.text for one in sorted(later, key=lambda one: -one.likeness)[:REJUDGED_MAX]]
 
 
 def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method: str) -> list[Neighbour]:
-    """The neighbours that `text` could follow, the nearest first."""
+    """Return the neighbours that `text` could update or repeat, nearest first."""
     floor = weights.LINKS[method].floor
     is_observation = text.is_outcome or text.is_lesson
 
@@ -111,22 +111,22 @@ def _list_comparable(text: ComparedText, neighbours: Sequence[Neighbour], method
         # Captured text is unconfirmed, so it must not enter a briefing as the update of a stored fact.
         if is_observation and not (old.is_outcome or old.is_lesson):
             return False
-        # A session that ended with a lesson only repeats it. After more turns it may correct it.
+        # A session that ended with a lesson only repeats that lesson. After more turns it may correct it.
         if text.is_outcome and old.is_lesson and old.since == text.since and old.content in text.content:
             return False
         if (text.document is not None and text.document == old.document) or wording.are_numbered_apart(
             text.wording, old.wording
         ):
             return False
-        # Within a file, the key says which value holds, and a briefing says where `user` has another.
+        # Within one database, the key already decides which value is current, and briefings flag conflicts with `user`.
         return text.key is None or (text.file, text.key) != (old.file, old.key)
 
-    kept = [one for one in neighbours if one.likeness >= floor and can_follow(one.text)]
-    return sorted(kept, key=lambda one: (round(one.likeness, 3), one.text.order), reverse=True)
+    comparable = [one for one in neighbours if one.likeness >= floor and can_follow(one.text)]
+    return sorted(comparable, key=lambda one: (round(one.likeness, 3), one.text.order), reverse=True)
 
 
 def _list_distinct(new: Wording, earlier: Sequence[Neighbour]) -> list[Neighbour]:
-    """The nearest few and those that name a rival tool. One wording stands for all, or repeats would fill the list."""
+    """Return the nearest few neighbours and those that name a competing tool, with one wording per statement."""
     distinct: list[Neighbour] = []
     seen: set[str] = set()
     tools = new.tools
@@ -143,21 +143,21 @@ def _list_distinct(new: Wording, earlier: Sequence[Neighbour]) -> list[Neighbour
 
 def _is_repeat(new: ComparedText, neighbour: Neighbour, method: str) -> bool:
     old = neighbour.text
-    # Values under two keys are values of two things.
+    # Facts with different keys describe different things.
     if new.is_lesson != old.is_lesson or (new.key and old.key and not (new.document or old.document)):
         return False
     if new.project != old.project and USER not in {new.project, old.project}:
         return False
     if max(len(new.content), len(old.content)) > wording.COMPARED_CHARS:
         return False
-    # Paraphrases are told by the cosines of the English model.
+    # The paraphrase thresholds apply only to the cosines of the English model.
     cosine = neighbour.likeness if method == model_files.ENGLISH.version else None
     return wording.is_repeat(new.wording, old.wording, cosine, are_preferences=new.type == old.type == "preference")
 
 
 def _score_links(new: ComparedText, statements: list[Neighbour], method: str) -> Iterator[Link]:
     floor, score_min, fitted = weights.LINKS[method]
-    # Versions that differ in a number alone are one rival, and the latest of them is the one to follow.
+    # Versions that differ only in a number count as one rival, represented by the latest.
     versions = {one.text.wording.terms: one for one in sorted(statements, key=lambda one: one.text.order)}
     statements = [one for one in statements if versions[one.text.wording.terms] is one]
     for old, likeness in statements:
@@ -179,10 +179,10 @@ def _score_links(new: ComparedText, statements: list[Neighbour], method: str) ->
 
 
 def _is_doubtful(new: ComparedText, old: ComparedText) -> bool:
-    """Whether a link has too little to go by.
+    """Check whether a link has too little evidence.
 
-    That is an everyday verb as the only common word; or no sign of change between two facts of one date, or between a
-    `user` fact and a project's with one common term.
+    That is the case if the only shared word is an everyday verb. It is also the case if nothing signals a change, and
+    the facts either have the same date or are a `user` fact and a project fact with one shared term.
     """
     ours, theirs = new.wording, old.wording
     if not new.codes and (common := ours.terms & theirs.terms) and common <= _EVERYDAY_VERBS:
@@ -198,20 +198,20 @@ def _is_doubtful(new: ComparedText, old: ComparedText) -> bool:
 
 
 def _find_boilerplate(text: ComparedText, near: Sequence[Neighbour]) -> list[ComparedText]:
-    """The text and its neighbours that share a long run of words, if they are enough and none states a rule."""
+    """Return the text and its neighbours that share a long run of words, if there are enough. Rules are excluded."""
 
-    def may_be_form(one: ComparedText) -> bool:
-        is_chosen_type = one.type in {"decision", "error"} or one.is_lesson
-        return not is_chosen_type and status.may_fade(one.content, one.type, one.key, None)
+    def can_be_boilerplate(candidate: ComparedText) -> bool:
+        is_chosen_type = candidate.type in {"decision", "error"} or candidate.is_lesson
+        return not is_chosen_type and status.may_fade(candidate.content, candidate.type, candidate.key, None)
 
-    alike = [one for one, likeness in near if likeness >= _FORMULA_LIKENESS_MIN and may_be_form(one)]
-    if len(alike) < FORMULA_FACTS - 1 or not may_be_form(text) or not text.wording.phrases:
+    alike = [one for one, likeness in near if likeness >= _FORMULA_LIKENESS_MIN and can_be_boilerplate(one)]
+    if len(alike) < FORMULA_FACTS - 1 or not can_be_boilerplate(text) or not text.wording.phrases:
         return []
-    # Only texts with most of the words in common can share ten in a row, and that is quicker to tell.
+    # Texts can share ten consecutive words only if they share most words, which is faster to check.
     words = set(text.wording.words)
     alike = [one for one in alike if len(words.intersection(one.wording.words)) >= wording.FORMULA_WORDS - 2]
     sharing = [text, *(one for one in alike if not text.wording.phrases.isdisjoint(one.wording.phrases))]
-    # Repeats and versions that differ in a number are no form.
+    # Repeats, and versions that differ only in a number, are not a template.
     if len({one.wording.terms for one in sharing}) < FORMULA_FACTS:
         return []
     return [one for one in sharing if not status.sounds_lasting(one.content)]

@@ -1,4 +1,4 @@
-"""Judge some facts against their neighbours in a snapshot, and write what came of it."""
+"""One round of linking: facts are judged against their neighbours in a snapshot, and the results are written."""
 
 from collections.abc import Collection, Sequence
 from functools import partial
@@ -13,7 +13,7 @@ from cortex.memory.updates.reading import BOILERPLATE, REPLACED_SCORE
 from cortex.memory.updates.tables import BACKLOG, FRESH
 from cortex.memory.updates.texts import ComparedText
 
-# The numbers of the files in a round over both.
+# The indexes of the two databases in a round over both.
 SHARED, PRIVATE = 0, 1
 _BULK_ROWS = 48
 
@@ -26,9 +26,9 @@ _FROM_SHARED_FILE = f"{_INCOMING} AND NOT EXISTS (SELECT 1 FROM fact WHERE id = 
 
 
 def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[Judgement]:
-    """Judge revisions against their own file, and again the later neighbours that were judged without them.
+    """Judge revisions within their own database, and judge again the later neighbours that they affect.
 
-    A bulk load is judged from its last row down, so later rows of it have seen these already.
+    A bulk load is judged from its last row backwards, so its later rows have already seen these revisions.
     """
     subjects = reader.read_subjects(row_ids)
     near = reader.find_neighbours(subjects)
@@ -39,25 +39,27 @@ def judge_rows(reader: FileReader, row_ids: Sequence[int], model: str) -> list[J
         for other in judging.list_affected(text, neighbours, model)
         if not (in_bulk and other.row_id > text.row_id)
     }
-    again = [row_id for row_id in affected.difference(row_ids) if value(reader.tx, _IS_WAITING, (row_id,)) is None]
-    subjects += (later := reader.read_subjects(again))
+    affected_ids = [
+        row_id for row_id in affected.difference(row_ids) if value(reader.tx, _IS_WAITING, (row_id,)) is None
+    ]
+    subjects += (later := reader.read_subjects(affected_ids))
     near |= reader.find_neighbours(later)
     return [judging.judge(text, near.get(text, []), model) for text in sorted(subjects, key=lambda text: text.order)]
 
 
 def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]], model: str) -> list[Judgement]:
-    """Judge revisions of the shared and of the private file against both. Each of `row_ids` is for one file."""
+    """Judge revisions of the shared and private databases against both. `row_ids` has one list per database."""
     near: dict[ComparedText, list[Neighbour]] = {}
     for _ in range(2):
         subjects = [reader.read_subjects(rows) for reader, rows in zip(readers, row_ids, strict=True)]
         affected: tuple[set[int], set[int]] = set(), set()
         for file, texts in enumerate(subjects):
             others = readers[1 - file].find_neighbours(texts)
-            # The own file only supplies rivals, so it is searched only for a text with earlier neighbours in the other.
+            # A text's own database only supplies rivals, so it is searched only if the other has earlier neighbours.
             rivalled = [text for text in others if any(one.text.order < text.order for one in others[text])]
-            own = readers[file].find_neighbours(rivalled)
+            same_db = readers[file].find_neighbours(rivalled)
             for text in texts:
-                near[text] = others.get(text, []) + own.get(text, [])
+                near[text] = others.get(text, []) + same_db.get(text, [])
                 affected[1 - file].update(
                     one.row_id for one in judging.list_affected(text, others.get(text, []), model)
                 )
@@ -66,7 +68,7 @@ def judge_across(readers: Sequence[FileReader], row_ids: Sequence[Sequence[int]]
 
 
 def write_judgements(tx: Tx, judgements: Sequence[Judgement], done: Collection[int]) -> None:
-    """Store what was decided within one file, for the revisions that are still current. `done` wait no longer."""
+    """Store one database's judgements for the revisions that are still current, and dequeue the rows in `done`."""
     changed: set[str] = set()
     finished = set(done)
     for text, repeats, links, boilerplate in judgements:
@@ -89,7 +91,7 @@ def write_judgements(tx: Tx, judgements: Sequence[Judgement], done: Collection[i
 
 
 def add_judgements(tx: Tx, judgements: Sequence[Judgement]) -> None:
-    """Store what words alone have shown, and keep all that is there: it may have been decided by meaning."""
+    """Add judgements based on words alone. Existing data is kept, since it may be based on vectors."""
     for text, repeats, links, _ in judgements:
         if _is_current(tx, text):
             for old in filter(partial(_is_current, tx), repeats):
@@ -102,18 +104,19 @@ def add_judgements(tx: Tx, judgements: Sequence[Judgement]) -> None:
 
 
 def write_across(tx: Tx, judgements: Sequence[Judgement], *, only_adds: bool) -> None:
-    """Store in the private file the links and repeats that join it with the shared one."""
+    """Store the links and repeats between the two databases, in the private one."""
     changed: set[str] = set()
-    # The shared file cannot tell the private one that a text changed. The later facts near it were judged again.
+    # The shared database cannot notify the private one of a changed text, so drop its links here. Its later neighbours
+    # were judged again.
     revised = [(one.text.id,) for one in judgements if one.text.file == SHARED and one.text.is_revised]
     tx.executemany(
         f"DELETE FROM fact_link WHERE earlier = ? AND score < {REPLACED_SCORE}", [] if only_adds else revised
     )
     for text, repeats, links, _ in judgements:
-        found = [*((old, 0.0, 1) for old in repeats), *((old, score, 0) for old, score in links)]
+        related = [*((old, 0.0, 1) for old in repeats), *((old, score, 0) for old, score in links)]
         rows = [
             (old.id, score, is_repeat)
-            for old, score, is_repeat in found
+            for old, score, is_repeat in related
             if old.file != text.file and _is_current(tx, old if old.file == PRIVATE else text)
         ]
         if only_adds:
@@ -129,7 +132,7 @@ def _is_current(tx: Tx, text: ComparedText) -> bool:
 
 def _write_trait(tx: Tx, text: ComparedText, trait: int | None) -> bool:
     stored = value(tx, "SELECT trait FROM revision_trait WHERE revision_id = ?", (text.row_id,))
-    # Boilerplate is found when the later facts of a form are judged.
+    # Keep the boilerplate trait, which was set when later facts with the same template were judged.
     if stored == trait or (trait is None and stored == BOILERPLATE):
         return False
     tx.execute("DELETE FROM revision_trait WHERE revision_id = ?", (text.row_id,))
@@ -139,7 +142,7 @@ def _write_trait(tx: Tx, text: ComparedText, trait: int | None) -> bool:
 
 
 def _write_replacements(tx: Tx, text: ComparedText) -> bool:
-    """An explicit replacement is a link too, so that the other wordings of a replaced fact lead to its successor."""
+    """Store explicit replacements as links, so that other wordings of a replaced fact also lead to its successor."""
     before = tx.total_changes()
     if text.is_revised:
         tx.execute(f"DELETE FROM fact_link WHERE earlier = ? AND score >= {REPLACED_SCORE}", (text.id,))
@@ -149,7 +152,7 @@ def _write_replacements(tx: Tx, text: ComparedText) -> bool:
 
 
 def _replace_links(tx: Tx, text: ComparedText, rows: list[tuple[str, float, int]], query: str) -> bool:
-    """Let `rows` be the links to a text in place of those that `query` finds. False if that changes nothing."""
+    """Replace the links to a text that `query` finds with `rows`. Return False if nothing changed."""
     stored: list[Any] = tx.execute(query, (text.id,)).fetchall()
     if set(stored) == set(rows):
         return False

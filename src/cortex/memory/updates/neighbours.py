@@ -1,4 +1,4 @@
-"""The nearest facts of some texts in one file, by meaning where their vectors can be trusted and else by words."""
+"""Search for the nearest facts in one database, by vectors if they are reliable and otherwise by words."""
 
 from collections import defaultdict
 from collections.abc import Callable, Sequence
@@ -17,58 +17,60 @@ from cortex.settings.project_detection import USER
 if TYPE_CHECKING:
     from cortex.retrieval.index.vector_index import VectorIndex
 
-# From which log-odds a text may be status, by its type. An agent that calls something a task mostly reports on one.
+# The log-odds from which a text of each type may be status. A fact of the type `task` is usually a progress report.
 _STATUS_SCORES_MIN = {"task": -2.5, "decision": 2.5, "error": 3.0}
 _STATUS_SCORE_MIN = 1.7
 
 
 class Neighbour(NamedTuple):
-    """A text near another, and their cosine or their overlap in words."""
+    """A nearby text, with its cosine or word overlap."""
 
     text: ComparedText
     likeness: float
 
 
 class FileReader:
-    """Reads the texts of one file for one round, each once. `model` is the embedder to compare by, or WORDS."""
+    """A caching reader of one database's texts for one round. `model` is the embedder's name, or WORDS."""
 
     def __init__(self, tx: Tx, file: int, model: str, open_index: Callable[[], "VectorIndex"]) -> None:
         self.tx, self._file, self._model, self._open_index = tx, file, model, open_index
         self._texts: dict[int, ComparedText | None] = {}
 
     def read_subjects(self, row_ids: Sequence[int]) -> list[ComparedText]:
-        """The texts to be judged, with their vectors and with the trait that each has by itself."""
-        found = self._read(row_ids)
+        """Read the texts to judge, with their vectors and the trait that each has regardless of its neighbours."""
+        subjects = self._read(row_ids)
         if self._model != WORDS:
             is_english = self._model == model_files.ENGLISH.version
             # To the English model any two texts of another language look alike.
-            judged = [text for text in found if not (text.codes or (is_english and text.wording.is_foreign))]
+            judged = [text for text in subjects if not (text.codes or (is_english and text.wording.is_foreign))]
             texts.attach_vectors(self.tx, judged, self._model)
-        for text in found:
-            text.trait = STATUS if status.is_status(text.content, text.type, text.key, None) else self._guess(text)
-        return found
+        for text in subjects:
+            text.trait = (
+                STATUS if status.is_status(text.content, text.type, text.key, None) else self._guess_trait(text)
+            )
+        return subjects
 
     def find_neighbours(self, subjects: Sequence[ComparedText]) -> dict[ComparedText, list[Neighbour]]:
-        """The neighbours of texts of any file among the facts that are recalled together with them."""
+        """Find neighbours in this database for texts from either one, within the projects that are recalled together."""
         by_project: dict[str, list[ComparedText]] = defaultdict(list)
         for text in subjects:
             if text.trait != STATUS and text.is_linked_at_all:
                 by_project[text.project].append(text)
-        found: dict[ComparedText, list[Neighbour]] = {}
+        neighbours: dict[ComparedText, list[Neighbour]] = {}
         for name, group in by_project.items():
             # A fact about the user is recalled in every project.
             scope = projects.find_numbers(self.tx, None if name == USER else (name, USER), EVERYWHERE)
             if scope != ():
-                found |= self._find_by_meaning([text for text in group if text.codes], scope)
-                found |= {text: self._find_by_words(text, scope) for text in group if not text.codes}
-        return found
+                neighbours |= self._find_by_meaning([text for text in group if text.codes], scope)
+                neighbours |= {text: self._find_by_words(text, scope) for text in group if not text.codes}
+        return neighbours
 
     def _find_by_meaning(
         self, group: list[ComparedText], scope: tuple[int, ...] | None
     ) -> dict[ComparedText, list[Neighbour]]:
         if not group:
             return {}
-        from cortex.memory.updates import by_meaning  # NumPy
+        from cortex.memory.updates import by_meaning  # loads NumPy
 
         numbers = scope or [int(str(number)) for (number,) in self.tx.execute("SELECT id FROM project")]
         last = max(text.row_id + by_words.ROWS_AHEAD if text.file == self._file else 1 << 62 for text in group)
@@ -91,12 +93,12 @@ class FileReader:
             self._texts |= dict.fromkeys(missing) | texts.read_texts(self.tx, self._file, missing)
         return [text for row_id in dict.fromkeys(row_ids) if (text := self._texts[row_id])]
 
-    def _guess(self, text: ComparedText) -> int | None:
-        """MAYBE_STATUS for a text without a sure phrase that looks like status all the same."""
+    def _guess_trait(self, text: ComparedText) -> int | None:
+        """Return MAYBE_STATUS for a text that looks like status without containing a definite status phrase."""
         if text.is_lesson or not status.may_fade(text.content, text.type, text.key, None):
             return None
         if text.codes and self._model == model_files.ENGLISH.version:
-            from cortex.memory.updates import by_meaning  # NumPy
+            from cortex.memory.updates import by_meaning  # loads NumPy
 
             is_likely = by_meaning.score_status(text) >= _STATUS_SCORES_MIN.get(text.type, _STATUS_SCORE_MIN)
         else:

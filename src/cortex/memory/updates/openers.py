@@ -1,4 +1,4 @@
-"""Words such as "Note:" that open a text and add nothing to it."""
+"""Openers such as "Note:", which start a text without adding to its meaning."""
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 
@@ -9,12 +9,11 @@ _OPENER = compile_lazily(
 
 
 def strip_opener(text: str) -> str:
-    """A text without its opener."""
-    found = _OPENER().match(text)
-    return text[found.end() :] if found else text
+    match = _OPENER().match(text)
+    return text[match.end() :] if match else text
 
 
 def are_same_words(one: str, other: str) -> bool:
-    """Whether two texts differ only in opener, case, spacing and the final stop."""
+    """Check whether two texts differ only in opener, case, spacing and final punctuation."""
     first, second = (" ".join(strip_opener(text).casefold().split()).rstrip(".! ") for text in (one, other))
     return first == second

@@ -1,4 +1,4 @@
-"""Track the facts to link: queued rows, facts from before an upgrade, and facts not compared across the files."""
+"""Tracking of the facts to link: queued rows, facts from before an upgrade, and cross-database comparisons."""
 
 import json
 from typing import Any, NamedTuple
@@ -9,16 +9,16 @@ from cortex.memory.updates import tables
 from cortex.memory.updates.tables import BACKLOG, FRESH, LINKABLE
 from cortex.retrieval.index.vector_store import PASSAGE
 
-# Up to so many waiting facts are no large backlog: it is worked off in about a second.
+# A backlog up to this size is small, and takes about a second to process.
 SMALL_BACKLOG = 1_000
-# How many rows of an upgraded file are read for status, or queued, in one transaction.
+# The number of rows of an upgraded database that one transaction checks for status or queues.
 UPGRADE_ROWS = 2_000
-# Among how many waiting rows those of one project are looked for.
+# The number of queued rows that are searched for rows of one project.
 _LOOKED_AT = 4_000
 _KEPT_FRESH = 16
 
 _IS_EMBEDDED = f"NOT EXISTS (SELECT 1 FROM pending WHERE task = {PASSAGE} AND revision_id = r.id)"
-# A session has the vectors of its sentences once it is linked within its own file.
+# A session has its sentence vectors once it has been linked within its own database.
 _IS_READY = (
     f"iif({LINKABLE}, {_IS_EMBEDDED} AND NOT ({kept_sessions.KEPT} AND EXISTS"
     f" (SELECT 1 FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = r.id)), 1)"
@@ -27,18 +27,18 @@ _IS_STRAY = f"NOT EXISTS (SELECT 1 FROM revision AS r WHERE r.id = revision_id A
 
 
 class Waiting(NamedTuple):
-    """How many facts wait, each count up to a little more than SMALL_BACKLOG."""
+    """The numbers of waiting facts. Queue counts stop just above SMALL_BACKLOG."""
 
     fresh: int
     backlog: int
 
     def list_tasks(self, *, large: bool) -> list[int]:
-        """The tasks that have rows. Unless `large`, a large backlog is left out."""
+        """Return the tasks that have rows. A large backlog is included only if `large` is true."""
         return [FRESH] * bool(self.fresh) + [BACKLOG] * bool(self.backlog and (large or self.backlog <= SMALL_BACKLOG))
 
 
 def count_waiting(tx: Tx) -> Waiting:
-    """Takes microseconds."""
+    """Count the waiting facts. Takes microseconds."""
     count = f"(SELECT count(*) FROM (SELECT 1 FROM link_queue WHERE task = ? LIMIT {SMALL_BACKLOG + 1}))"
     mark = "ifnull((SELECT value FROM link_progress WHERE name = '{}'), 0)"
     in_range = f"max(0, {mark.format('unlinked_up_to')} - {mark.format('unlinked_after')})"
@@ -46,19 +46,19 @@ def count_waiting(tx: Tx) -> Waiting:
     return Waiting(*row)
 
 
-def choose_rows(tx: Tx, task: int, most: int, *, embedded: bool) -> list[int]:
-    """The last waiting row and those before it in its project. With `embedded`, only rows that have their vectors."""
+def choose_rows(tx: Tx, task: int, limit: int, *, embedded: bool) -> list[int]:
+    """Return the last waiting row and earlier ones in its project. With `embedded`, only rows that have vectors."""
     rows: list[Any] = tx.execute(
         "SELECT r.id, r.project_id FROM (SELECT revision_id FROM link_queue WHERE task = ? ORDER BY revision_id DESC"
         f" LIMIT {_LOOKED_AT}) AS w CROSS JOIN revision AS r ON r.id = w.revision_id"
         f" WHERE {LINKABLE} AND {_IS_EMBEDDED if embedded else 1}",
         (task,),
     ).fetchall()
-    return [row_id for row_id, project in rows if len(rows) <= most or project == rows[0][1]][:most]
+    return [row_id for row_id, project in rows if len(rows) <= limit or project == rows[0][1]][:limit]
 
 
 def postpone_fresh(tx: Tx) -> None:
-    """Make a backlog of all but the last fresh rows: so many came by a bulk load or by sync."""
+    """Move all but the latest fresh rows to the backlog, after a bulk load or sync has queued too many."""
     last = value(
         tx, f"SELECT revision_id FROM link_queue WHERE task = {FRESH} ORDER BY 1 DESC LIMIT 1 OFFSET {_KEPT_FRESH}"
     )
@@ -68,44 +68,44 @@ def postpone_fresh(tx: Tx) -> None:
 
 
 def has_stray_rows(tx: Tx, task: int) -> bool:
-    """Whether the last waiting row is of no current revision, as in a file that was altered. It would wait for ever."""
+    """Check whether the last queued row has no current revision and would wait forever, as in an altered database."""
     last = "SELECT max(revision_id) AS revision_id FROM link_queue WHERE task = ?"
     return value(tx, f"SELECT revision_id FROM ({last}) WHERE {_IS_STRAY}", (task,)) is not None
 
 
 def delete_stray_rows(tx: Tx) -> None:
-    """Delete all such rows."""
+    """Delete the queued rows that have no current revision."""
     tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND {_IS_STRAY}")
 
 
 def list_unembedded_sessions(tx: Tx, model: str, rows: list[int]) -> list[tuple[int, str, str]]:
-    """The row, `rev` and text of the kept sessions among these rows whose sentences have no vectors."""
-    found: list[Any] = tx.execute(
+    """Return the row, `rev` and text of the saved sessions among these rows whose sentences have no vectors."""
+    sessions: list[Any] = tx.execute(
         "SELECT r.id, r.rev, r.content FROM json_each(?) AS j CROSS JOIN revision AS r ON r.id = j.value"
         f" WHERE {kept_sessions.KEPT} AND r.retired_at IS NULL"
         " AND NOT EXISTS (SELECT 1 FROM outcome_vector WHERE revision_id = r.id AND embedder = ?)",
         (json.dumps(rows), model),
     ).fetchall()
-    return found
+    return sessions
 
 
-def store_outcome_vectors(tx: Tx, model: str, made: list[tuple[int, str, bytes]]) -> None:
-    """Store the vectors of sessions, each given by row and `rev`, that are still current."""
+def store_outcome_vectors(tx: Tx, model: str, vectors: list[tuple[int, str, bytes]]) -> None:
+    """Store the vectors of sessions, passed as (row, `rev`, codes), if the sessions are still current."""
     tx.executemany(
         "INSERT OR REPLACE INTO outcome_vector SELECT id, ?, ? FROM revision"
         " WHERE id = ? AND rev = ? AND retired_at IS NULL",
-        [(model, codes, row_id, rev) for row_id, rev, codes in made],
+        [(model, codes, row_id, rev) for row_id, rev, codes in vectors],
     )
 
 
 def needs_upgrade_step(tx: Tx) -> bool:
-    """Whether facts from before the upgrade are still to be read, or the next of them to be queued."""
+    """Check whether facts from before an upgrade still need a status check, or the next batch needs queueing."""
     is_idle = value(tx, "SELECT 1 FROM link_queue WHERE task = ?", (BACKLOG,)) is None
     return _read(tx, "unread_up_to") is not None or (is_idle and _read(tx, "unlinked_up_to") is not None)
 
 
 def take_upgrade_step(tx: Tx) -> None:
-    """Mark the status among some facts from before the upgrade or, once all are marked, queue some. Latest first."""
+    """Mark status in one batch of pre-upgrade facts or, once all are marked, queue one batch. Latest first."""
     name = "unread_up_to" if _read(tx, "unread_up_to") is not None else "unlinked_up_to"
     last = _read(tx, name) or 0
     first = (_read(tx, "unlinked_after") or 0) if name == "unlinked_up_to" else 0
@@ -119,20 +119,20 @@ def take_upgrade_step(tx: Tx) -> None:
 
 
 class Crossing(NamedTuple):
-    """The rows of each file that are to be compared with the other next, and the marks to store afterwards."""
+    """Each database's next rows to compare with the other, and the progress marks to store afterwards."""
 
     rows: tuple[list[int], list[int]]
     marks: dict[str, Any]
 
 
-def choose_crossing(shared: Tx, private: Tx, model: str, most: int, *, embedded: bool) -> Crossing:
-    """The next rows after each file's mark. The private file keeps both marks."""
+def choose_crossing(shared: Tx, private: Tx, model: str, limit: int, *, embedded: bool) -> Crossing:
+    """Choose the next rows after each database's progress mark. The private database stores both marks."""
     newest = integer(shared, "SELECT ifnull(max(id), 0) FROM revision")
     starts = [_find_mark(tx, _read(private, name)) for tx, name in ((shared, "shared"), (private, "private"))]
     marks: dict[str, Any] = {}
     compared_by = _read(private, "compared_by")
     has_new_model = compared_by != model and (embedded or compared_by is None)
-    # Comparing each private fact finds the same links, and there are far fewer of them.
+    # Comparing all private facts again finds the same links, and there are far fewer of them.
     if has_new_model or newest - starts[0] > SMALL_BACKLOG:
         starts, marks = [newest, 0], {"private": None}
         marks["shared"] = _make_mark(shared, starts[0])
@@ -142,7 +142,7 @@ def choose_crossing(shared: Tx, private: Tx, model: str, most: int, *, embedded:
     for tx, name, start, chosen in zip((shared, private), ("shared", "private"), starts, rows, strict=True):
         following: Any = tx.execute(
             f"SELECT r.id, {_IS_READY if embedded else 1} FROM revision AS r WHERE r.id > ? ORDER BY r.id LIMIT ?",
-            (start, most),
+            (start, limit),
         ).fetchall()
         for row_id, is_ready in following:
             if not is_ready:
@@ -154,12 +154,12 @@ def choose_crossing(shared: Tx, private: Tx, model: str, most: int, *, embedded:
 
 
 def is_behind(private: Tx, shared: Tx) -> bool:
-    """Whether one of the files has revisions that were not compared with the other."""
+    """Check whether either database has revisions that were not compared with the other."""
     return any(list_latest_uncrossed(shared, private))
 
 
 def list_latest_uncrossed(shared: Tx, private: Tx) -> tuple[list[int], list[int]]:
-    """The last row of each file, if it is after the file's mark."""
+    """Return the last row of each database, if it is after that database's progress mark."""
 
     def list_latest(tx: Tx, name: str) -> list[int]:
         newest = integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
@@ -169,7 +169,7 @@ def list_latest_uncrossed(shared: Tx, private: Tx) -> tuple[list[int], list[int]
 
 
 def store_marks(tx: Tx, marks: dict[str, Any]) -> None:
-    """Store the marks of a Crossing."""
+    """Store the progress marks of a Crossing."""
     for name, mark in marks.items():
         _write(tx, name, mark)
 
@@ -179,10 +179,10 @@ def _make_mark(tx: Tx, row_id: int) -> Any:
 
 
 def _find_mark(tx: Tx, mark: str | None) -> int:
-    """The row of a mark. After a forget or a restore that row may be another's: then the last one that is no newer."""
+    """Return a mark's row. If a forget or restore let its id be reused, return the last row that is not newer."""
     row_id, _, rev = (mark or "0").partition(" ")
-    found = "SELECT ifnull((SELECT id FROM revision WHERE id <= ? AND +rev <= ? ORDER BY id DESC LIMIT 1), 0)"
-    return integer(tx, found, (int(row_id), rev))
+    query = "SELECT ifnull((SELECT id FROM revision WHERE id <= ? AND +rev <= ? ORDER BY id DESC LIMIT 1), 0)"
+    return integer(tx, query, (int(row_id), rev))
 
 
 def _read(tx: Tx, name: str) -> Any:

@@ -1,6 +1,6 @@
-"""Read status, repeats and links to later facts. Hooks import this, so it needs no model and little else.
+"""Reading of status, repeats and links to later facts. Hooks import this, so it needs no model and few imports.
 
-Every function takes the files that are read together: the shared one, and the private one if there is one.
+Every function takes the databases that are read together: the shared one, and the private one if it exists.
 """
 
 from collections.abc import Iterable, Sequence
@@ -20,25 +20,25 @@ from cortex.memory.updates.openers import are_same_words
 # The values of `revision_trait.trait`.
 STATUS, MAYBE_STATUS, BOILERPLATE = 1, 2, 3
 
-# Conditions over a revision aliased `r`. LASTING is neither status nor minor.
+# Conditions on a revision aliased `r`. LASTING excludes status, probable status and boilerplate.
 NOT_STATUS = f"NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r.id AND t.trait = {STATUS})"
 LASTING = "NOT EXISTS (SELECT 1 FROM revision_trait AS t WHERE t.revision_id = r.id)"
 
-# How many wordings of one statement are read, the latest first.
+# The number of wordings of one statement that are read, latest first.
 WORDINGS_MAX = 50
-# A fact is shown with its likeliest successors, and with the end of the likeliest chain from each of them.
+# A fact is shown with its most likely successors, and with the end of the most likely chain from each of them.
 SUCCESSORS_MAX = 2
 CHAIN_STEPS_MAX = 12
-# How many linked facts are looked at for one step, including those that the reader may not see.
+# The number of linked facts examined in one step, including those hidden from the reader.
 LOOKED_AT_MAX = 24
-# From this score, to repeat a statement after its update counts as a way back to it.
+# If a link has at least this score, repeating the old statement after its update counts as reverting to it.
 WAY_BACK_SCORE_MIN = 0.0
-# A briefing has little room, so it follows only the likelier links. Search and show follow all.
+# A briefing has little room, so it follows only likely links. Search and show follow all links.
 BRIEFING_SCORE_MIN = -1.8
-# The score of a link that stands for an explicit replacement.
+# The score of a link that represents an explicit replacement.
 REPLACED_SCORE = 100.0
 
-# Over `r`: what orders facts of the same date.
+# An expression on `r` that orders facts with the same date.
 FIRST_REV = "iif(r.number = 1, r.rev, (SELECT min(rev) FROM revision WHERE fact_id = r.fact_id))"
 
 _EMPTY_TABLES = (
@@ -50,7 +50,7 @@ _EMPTY_TABLES = (
 
 
 class FactSource(NamedTuple):
-    """One file, and which of its facts the reader may be shown."""
+    """One database, and the filters for the facts that the reader may see in it."""
 
     tx: Tx
     filters: Filters
@@ -60,14 +60,14 @@ Source = FactSource
 
 
 class Wordings(NamedTuple):
-    """The visible facts that say the same: the latest one, which may be the fact itself, and their number."""
+    """The latest visible wording of a statement, which may be the fact itself, and the number of wordings."""
 
     latest: Fact
     total: int
 
 
 def widen_filters(source: Source) -> Source:
-    """A later fact may have any type, tag and date. Reach, trust and verdicts still limit it."""
+    """Drop the type, tag and date filters, which do not apply to later facts. Access, trust and verdicts still do."""
     filters = structs.replace(
         source.filters.dated(None, None), types=(), tags=(), sessions="with", without_documents=(), vouched=True
     )
@@ -75,7 +75,7 @@ def widen_filters(source: Source) -> Source:
 
 
 def stand_in_for_missing_tables(tx: Tx) -> None:
-    """Let a connection read a file that was not migrated yet. One from before links is read as if it had none."""
+    """Create temporary tables so that an unmigrated database can be read. It then appears to have no links."""
     if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_link'") is None:
         tx.execute(_EMPTY_TABLES)
     if value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_by_tail'") is None:
@@ -83,19 +83,19 @@ def stand_in_for_missing_tables(tx: Tx) -> None:
 
 
 def latest_wording_only(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    """SQL over `r` that leaves out a fact if a later visible one of its file says the same, and the bindings."""
-    visible, bindings = _visible(filters, view)
+    """Return SQL on `r` that excludes a fact with a later visible wording in the same database, and its bindings."""
+    visible, bindings = _build_visible_sql(filters, view)
     return (
         "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
         " ON other.group_id = own.group_id AND (other.since, other.fact_id) > (own.since, own.fact_id)"
-        # Left to itself, SQLite would look for the other wording among all facts of the project.
+        # Without INDEXED BY, SQLite would scan all facts of the project for the other wording.
         " WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 FROM revision AS r INDEXED BY sqlite_autoindex_revision_2"
         f" CROSS JOIN project AS p ON p.id = r.project_id WHERE r.fact_id = other.fact_id AND {visible}))"
     ), bindings
 
 
 def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Wordings]:
-    """The wordings of each of these facts, by its id."""
+    """Return the wordings of each fact, by its id."""
     repeated = _find_repeated(sources, (fact.id for fact in facts))
     graph = _Graph(sources, view, [fact for fact in facts if fact.id in repeated])
     groups = {fact.id: (fact.id in repeated and graph.list_wordings(fact.id)) or [fact] for fact in facts}
@@ -120,46 +120,45 @@ def find_later(
     reworded: bool = False,
     cache: LinkCache | None = None,
 ) -> dict[str, list[Fact]]:
-    """The visible facts on the same subject that are dated after each of these, the newest first.
+    """Map each fact to the visible, later-dated facts on its subject, newest first. Facts with none are omitted.
 
-    `reworded` is for search. It adds the less likely links, and a fact's own latest wording if that has other words.
-    Facts without any are not in the result.
+    Search passes `reworded`, which adds less likely links, and a fact's own latest wording if its words differ.
     """
     graph = _Graph(sources, view, facts, float("-inf") if reworded else BRIEFING_SCORE_MIN, cache)
-    found = {}
+    later_by_id = {}
     for fact in facts:
         near = graph.follow(fact.id)
         if reworded:
             near += [one for one in graph.list_wordings(fact.id)[:1] if not are_same_words(one.content, fact.content)]
         if later := [one for one in near if graph.order(one) > graph.order(fact)]:
-            found[fact.id] = sorted(later, key=graph.order, reverse=True)
-    return found
+            later_by_id[fact.id] = sorted(later, key=graph.order, reverse=True)
+    return later_by_id
 
 
 def date_order(fact: Fact) -> tuple[str, str]:
-    """The sort key of "later": the fact's own date, then when it was recorded."""
+    """Return the key that sorts facts by their own date, then by recording time."""
     return fact.valid_from, fact.recorded_at
 
 
-def _visible(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    narrow, given = filters.condition()
+def _build_visible_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
+    narrow, params = filters.condition()
     valid, bindings = view.condition()
-    return f"{narrow} AND {valid}", given | bindings
+    return f"{narrow} AND {valid}", params | bindings
 
 
 def _find_repeated(sources: Sequence[Source], fact_ids: Iterable[str]) -> set[str]:
-    """Those of these facts that another one repeats, visible or not."""
-    ids = _as_json(fact_ids)
+    """Return the ids of those facts that another fact repeats, whether or not that fact is visible."""
+    ids = _to_json(fact_ids)
     return {str(fact_id) for source in sources for (fact_id,) in source.tx.execute(_REPEATED, (ids,))}
 
 
-def _as_json(values: Iterable[Any]) -> str:
+def _to_json(values: Iterable[Any]) -> str:
     return msgspec.json.encode(list(values)).decode()
 
 
 def read_marks(sources: Sequence[Source], facts: Sequence[Fact]) -> dict[str, int | None]:
-    """The stored trait of each fact. After an upgrade, texts that no pass has read yet are judged here."""
-    revisions = _as_json((fact.id, fact.revision) for fact in facts)
+    """Return the stored trait of each fact. Texts that have not been checked since an upgrade are checked here."""
+    revisions = _to_json((fact.id, fact.revision) for fact in facts)
     rows: list[Any] = [row for source in sources for row in source.tx.execute(_MARKS, (revisions,))]
     marks = {fact_id: trait for fact_id, trait, _ in rows}
     if unread := {fact_id for fact_id, trait, is_unread in rows if is_unread and trait is None}:
@@ -191,25 +190,25 @@ _FIRST_REV_OF = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
 _FIRST_REVS = (
     "SELECT j.value, (SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = j.value) FROM json_each(?) AS j"
 )
-# Fewer facts are read one by one, which prepares fewer statements.
+# Below this number, facts are read one by one, which prepares fewer statements.
 _LOADED_TOGETHER_MIN = 10
 _GROUP = (
     "SELECT fact_id FROM fact_repeat WHERE group_id = (SELECT group_id FROM fact_repeat WHERE fact_id = ?)"
     f" ORDER BY since DESC LIMIT {WORDINGS_MAX}"
 )
-_STANDS = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.is_dismissed_sql('l.earlier', 'l.later')})"
+_NOT_DISMISSED = f"(l.score >= {REPLACED_SCORE} OR NOT {decisions.is_dismissed_sql('l.earlier', 'l.later')})"
 _LINKS = (
     "SELECT l.later, l.score, l.repeats, 1, j.value FROM json_each(?1) AS j"
     " CROSS JOIN fact_link AS l ON l.earlier = j.value"
-    f" WHERE {_STANDS} UNION ALL"
+    f" WHERE {_NOT_DISMISSED} UNION ALL"
     " SELECT l.earlier, l.score, l.repeats, 0, j.value FROM json_each(?1) AS j"
     " CROSS JOIN fact_link AS l ON l.later = j.value"
-    f" WHERE {_STANDS}"
+    f" WHERE {_NOT_DISMISSED}"
 )
 
 
 class _Statement(NamedTuple):
-    """The facts that say the same, visible or not, and the score of each fact that is linked to one of them."""
+    """The facts that say the same, visible or not, and the scores of the facts linked to any of them."""
 
     members: frozenset[str]
     successors: dict[str, float]
@@ -217,7 +216,7 @@ class _Statement(NamedTuple):
 
 
 class _Graph:
-    """The links of all files, read as they are needed. A walk passes through facts that the reader may not see."""
+    """The link graph of all databases, loaded lazily. A traversal passes through facts hidden from the reader."""
 
     def __init__(
         self,
@@ -228,21 +227,21 @@ class _Graph:
         cache: LinkCache | None = None,
     ) -> None:
         self._score_min = score_min
-        self._sources = [(source.tx, *_visible(source.filters, view)) for source in sources]
+        self._sources = [(source.tx, *_build_visible_sql(source.filters, view)) for source in sources]
         self._facts: dict[str, Fact | None] = {fact.id: fact for fact in facts}
         cache = cache or LinkCache()
         self._statements, self._first_revs, self._repeated = cache.statements, cache.first_revs, cache.repeated
-        ids = _as_json(self._facts)
+        ids = _to_json(self._facts)
         connected = {fact_id for source in sources for (fact_id,) in source.tx.execute(_CONNECTED, (ids,))}
         self._statements |= {one: _Statement(frozenset([one]), {}, {}) for one in self._facts if one not in connected}
         self._load_links(connected)
-        # The reader may have been given facts that are set apart. They are never the later fact or wording of another.
+        # The input may include unvouched facts. They must never be shown as the update or wording of another fact.
         if linked := [fact for fact in facts if fact.id in connected]:
             for tx, filters in sources:
                 self._facts |= dict.fromkeys(unvouched.unvouched_ids(tx, linked) if filters.vouched else ())
 
     def list_wordings(self, fact_id: str) -> list[Fact]:
-        """The visible facts that say what this one says, the latest first."""
+        """Return the visible wordings of a fact's statement, latest first."""
         members = self._read_statement(fact_id).members
         if missing := [member for member in members if member not in self._facts]:
             self._facts |= dict.fromkeys(missing)
@@ -250,76 +249,76 @@ class _Graph:
                 rows = tx.execute(
                     f"SELECT {lookup.COLUMNS} FROM json_each(:linked) AS j CROSS JOIN revision AS r"
                     f" ON r.fact_id = j.value CROSS JOIN project AS p ON p.id = r.project_id WHERE {visible}",
-                    {**bindings, "linked": _as_json(missing)},
+                    {**bindings, "linked": _to_json(missing)},
                 )
                 self._facts |= {fact.id: fact for fact in map(lookup.fact_of_row, rows)}
                 if all(map(self._facts.get, missing)):
-                    break  # preparing the statement for the other file would take longer than all the rest
+                    break  # preparing the query for the other database would take longer than everything else
         visible_facts = [*filter(None, map(self._facts.get, members))]
         return sorted(visible_facts, key=self.order, reverse=True) if len(visible_facts) > 1 else visible_facts
 
     def order(self, fact: Fact) -> tuple[str, str]:
-        """As `date_order`, but without ties: facts of one batch have the same times."""
+        """Return a date sort key without ties. Facts of one batch have equal times, so their first `rev` decides."""
         if fact.id not in self._first_revs:
             self._first_revs[fact.id] = max(rev for (rev,) in self._query(_FIRST_REV_OF, fact.id))
         return fact.valid_from, self._first_revs[fact.id]
 
     def follow(self, fact_id: str) -> list[Fact]:
-        """The latest wordings of a fact's likeliest successors and of the ends of their chains, the newest first."""
+        """Return the latest wordings of a fact's most likely successors and of their chains' ends, newest first."""
         seen = set(self._read_statement(fact_id).members)
-        found = self._step(fact_id, seen, SUCCESSORS_MAX)
-        for first in found[:]:
+        successors = self._find_successors(fact_id, seen, SUCCESSORS_MAX)
+        for first in successors[:]:
             chain = [first]
-            while len(chain) <= CHAIN_STEPS_MAX and (following := self._step(chain[-1].id, seen, 1)):
+            while len(chain) <= CHAIN_STEPS_MAX and (following := self._find_successors(chain[-1].id, seen, 1)):
                 chain += following
-            # The second is kept in case that a later link of the chain is false.
-            found += {fact.id: fact for fact in chain[1:2] + chain[1:][-1:]}.values()
-        return sorted(found, key=self.order, reverse=True)
+            # The chain's second fact is included too, in case a later link is false.
+            successors += {fact.id: fact for fact in chain[1:2] + chain[1:][-1:]}.values()
+        return sorted(successors, key=self.order, reverse=True)
 
-    def _step(self, fact_id: str, seen: set[str], most: int) -> list[Fact]:
-        """The likeliest visible successors that are not in `seen`, which grows."""
-        own = self._read_statement(fact_id)
+    def _find_successors(self, fact_id: str, seen: set[str], limit: int) -> list[Fact]:
+        """Return the most likely visible successors that are not in `seen`, and add them to `seen`."""
+        start = self._read_statement(fact_id)
         if (repeated := self._repeated.get(fact_id)) is None:
-            likely = [earlier for earlier, score in own.predecessors.items() if score >= WAY_BACK_SCORE_MIN]
-            rows = self._query(_REPEATED, _as_json(likely)) if likely else []
+            likely = [earlier for earlier, score in start.predecessors.items() if score >= WAY_BACK_SCORE_MIN]
+            rows = self._query(_REPEATED, _to_json(likely)) if likely else []
             repeated = self._repeated[fact_id] = {earlier for (earlier,) in rows}
-        if not (own.successors or repeated):
+        if not (start.successors or repeated):
             return []
-        waiting = own.successors | {
-            earlier: own.predecessors[earlier] for earlier in repeated if self._was_said_again(earlier, after=fact_id)
+        waiting = start.successors | {
+            earlier: start.predecessors[earlier] for earlier in repeated if self._was_restated(earlier, after=fact_id)
         }
-        found: list[Fact] = []
+        successors: list[Fact] = []
         for _ in range(LOOKED_AT_MAX):
             waiting = {other: score for other, score in waiting.items() if other not in seen}
-            if not waiting or len(found) == most:
+            if not waiting or len(successors) == limit:
                 break
             best = max(waiting, key=lambda other: (waiting[other], other))
             statement, wordings = self._read_statement(best), self.list_wordings(best)
             seen |= statement.members
             if wordings:
-                found.append(wordings[0])
+                successors.append(wordings[0])
             else:
                 waiting = {other: min(score, waiting[best]) for other, score in statement.successors.items()} | waiting
-        return found
+        return successors
 
-    def _was_said_again(self, fact_id: str, *, after: str) -> bool:
+    def _was_restated(self, fact_id: str, *, after: str) -> bool:
         if len(self._read_statement(fact_id).members) == 1:
             return False
         theirs, ours = self.list_wordings(fact_id), self.list_wordings(after)
         return bool(theirs and ours) and self.order(theirs[0]) > self.order(ours[0])
 
     def _load_links(self, fact_ids: set[str]) -> None:
-        """Read the statements of those facts that have only one wording, as most do, in a few queries for all."""
+        """Load the statements of the facts with a single wording, the usual case, in a few bulk queries."""
         if len(unread := fact_ids.difference(self._statements)) < _LOADED_TOGETHER_MIN:
             return
-        single = unread.difference(one for (one,) in self._query(_REPEATED, _as_json(unread)))
+        single = unread.difference(one for (one,) in self._query(_REPEATED, _to_json(unread)))
         statements = {one: _Statement(frozenset([one]), {}, {}) for one in single}
-        for other, score, _, is_later, own in self._query(_LINKS, _as_json(single)):
+        for other, score, _, is_later, fact_id in self._query(_LINKS, _to_json(single)):
             if score >= self._score_min:
-                linked = statements[own].successors if is_later else statements[own].predecessors
+                linked = statements[fact_id].successors if is_later else statements[fact_id].predecessors
                 linked[other] = max(score, linked.get(other, score))
         self._statements |= statements
-        for one, rev in self._query(_FIRST_REVS, _as_json(single)):
+        for one, rev in self._query(_FIRST_REVS, _to_json(single)):
             self._first_revs[one] = max(rev, self._first_revs.get(one, ""))
 
     def _read_statement(self, fact_id: str) -> _Statement:
@@ -333,7 +332,7 @@ class _Graph:
                 continue
             group = {member, *(other for (other,) in self._query(_GROUP, member))} - members
             members |= group
-            for other, score, repeats, is_later, _ in self._query(_LINKS, _as_json(group)):
+            for other, score, repeats, is_later, _ in self._query(_LINKS, _to_json(group)):
                 if repeats:
                     waiting.append(other)
                 elif score >= self._score_min:

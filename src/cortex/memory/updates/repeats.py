@@ -1,4 +1,4 @@
-"""The other wordings of a statement, as far as links have found them."""
+"""The other wordings of a statement that linking has found."""
 
 from collections.abc import Collection
 
@@ -17,5 +17,5 @@ _WORDINGS = (
 
 
 def list_wordings(tx: Tx, fact_ids: Collection[str]) -> set[str]:
-    """The ids of the facts that repeat one of these, including retracted ones. At most WORDINGS_MAX."""
+    """Return the ids of up to WORDINGS_MAX facts that repeat one of these, including retracted ones."""
     return {str(each) for (each,) in tx.execute(_WORDINGS, (msgspec.json.encode(list(fact_ids)).decode(),))}

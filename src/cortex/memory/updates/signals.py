@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from cortex.memory.updates import status, wording
 from cortex.memory.updates.wording import Wording
 
-# How many of its nearest earlier statements a fact is compared with.
+# The number of nearest earlier statements that a fact is compared with.
 CANDIDATES = 6
 
 _LEAD_MAX = 0.15
@@ -22,10 +22,10 @@ STATUS_SIGNALS = ("always", "hint", "lasting", "short")
 def read_link_signals(
     new: Wording, old: Wording, likeness: float, rivals: Sequence[tuple[Wording, float]], floor: float
 ) -> tuple[float, ...]:
-    """The LINK_SIGNALS that `new` updates `old`.
+    """Compute the LINK_SIGNALS for `new` being an update of `old`.
 
-    `likeness` is their cosine, or their overlap in words. `rivals` are the other earlier statements near `new` with
-    theirs, the nearest first. `floor` stands in for the likeness of rivals that do not exist.
+    `likeness` is their cosine or word overlap. `rivals` are the other earlier statements near `new` with their
+    likeness, nearest first. `floor` is used as the likeness of missing rivals.
     """
     others = [*(max(each, floor) for _, each in rivals[:3]), floor, floor, floor]
     shared = new.terms & old.terms
@@ -46,5 +46,5 @@ def read_link_signals(
 
 
 def read_status_signals(text: str) -> tuple[float, ...]:
-    """The STATUS_SIGNALS of a text. The numbers of its vector are further signals."""
+    """Compute the STATUS_SIGNALS of a text. The components of its vector are additional signals."""
     return 1, status.has_hint(text), status.sounds_lasting(text), len(text.split()) <= _SHORT_WORDS

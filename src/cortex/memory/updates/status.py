@@ -1,6 +1,6 @@
-"""Recognise texts that report how a task stands, or are session boilerplate, by their phrases. English only.
+"""Phrase-based detection of task status reports and session boilerplate. English only.
 
-A fact that is taken for sure status is lost to briefings, so a rule, a cause or a change always keeps a text out.
+A fact classified as definite status drops out of briefings, so a text with a rule, cause or change never counts.
 """
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
@@ -8,7 +8,7 @@ from cortex.memory.updates.openers import strip_opener
 
 STATUS_CHARS_MAX = 300
 
-# Facts of these types are never status: the author chose the type, or they record an event on purpose.
+# Facts of these types are never status, because the author chose the type or they record an event on purpose.
 _LASTING_TYPES = frozenset({"preference", "episode", "pattern"})
 _IMPERATIVES = frozenset(
     """
@@ -19,7 +19,7 @@ _IMPERATIVES = frozenset(
 _DOING = "(?:work|investigat|look|debugg|wait|try|fix|implement|refactor|writ|add|review|test|updat|explor|migrat)ing"
 _CHECK = r"(?:tests?|specs?|test suite|suite|checks?|ci|build|lint(?:er|ing)?|type ?check(?:s|ing)?|pipeline)"
 
-# Every store runs these, so each is compiled only when a text has one of its first words.
+# These run for every stored fact, so each pattern is compiled only when a text starts with one of its words.
 _OPENINGS = {
     "currently still now i i'm we we're": (
         r"(?!we(?:'re| are) \w+ing (?:with|against|from)\b|i(?:'m| am) working (?:from|remotely)\b)"
@@ -61,7 +61,7 @@ _RESULT = compile_lazily(
     r"|\bstatus: (?:in progress|done)|\b(?:is|are|and|,) (?:ready|waiting|up) for review(?:[.,;]|$)"
     r"|\bno files were changed"
 )
-# Of a fact of the type `task`. An open task, such as "Rotate the token", has none of these.
+# Progress phrases in a fact of the type `task`. An open task, such as "Rotate the token", has none.
 _PROGRESS = compile_lazily(
     r"\b(?:is|are|was|were|been) (?:now |still |\w+ly )?(?:done|finished|completed?|merged|implemented|written|drafted"
     r"|built|ready|deployed|pushed|green|in (?:progress|review)|under ?way|half)\b(?! (?:in|with|on|by|during|via)\b)"
@@ -83,12 +83,12 @@ _HINT = compile_lazily(
 
 
 def may_fade(text: str, kind: str, key: str | None, thread: str | None) -> bool:
-    """Whether a fact can be status at all. A key or a thread says that its author manages it."""
+    """Check whether a fact can be status at all. A key or thread means that its author manages it."""
     return key is None and thread is None and kind not in _LASTING_TYPES and len(text) <= STATUS_CHARS_MAX
 
 
 def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool:
-    """Whether a fact surely reports how a task stands."""
+    """Check whether a fact is definitely a status report."""
     if not may_fade(text, kind, key, thread):
         return False
     plain = _normalize(text)
@@ -102,7 +102,7 @@ def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool
 
 
 def is_open_task(text: str) -> bool:
-    """Whether a text is worded as something to do: "Rotate the token", "TODO: tests for the parser"."""
+    """Check whether a text is worded as a to-do: "Rotate the token", "TODO: tests for the parser"."""
     first, _, rest = _normalize(text).partition(" ")
     return first.rstrip(":") in _IMPERATIVES or (
         rest.startswith(("the ", "a ", "an ")) and not first.endswith(("ed", "ing"))
@@ -110,12 +110,12 @@ def is_open_task(text: str) -> bool:
 
 
 def sounds_lasting(text: str) -> bool:
-    """Whether a text states a rule, a cause or a change, outside of quotes."""
+    """Check whether a text states a rule, cause or change outside of quotes."""
     return bool(_LASTING().search(_QUOTED().sub("", _normalize(text))))
 
 
 def has_hint(text: str) -> bool:
-    """Whether a text has a word that is common in status, though lasting facts have it too."""
+    """Check whether a text has a word that is common in status reports, though not exclusive to them."""
     return bool(_HINT().search(_normalize(text)))
 
 

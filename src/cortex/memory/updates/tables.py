@@ -1,4 +1,4 @@
-"""Keep traits, repeats and links right when a revision comes, retires or goes. Runs in the change's transaction."""
+"""Upkeep of traits, repeats and links when a revision is added, retired or deleted, in the same transaction."""
 
 from typing import Any
 
@@ -7,19 +7,19 @@ from cortex.memory import kept_sessions
 from cortex.memory.updates import status
 from cortex.memory.updates.reading import STATUS
 
-# The tasks in `link_queue`. A search waits for FRESH ones. BACKLOG comes from bulk loads and upgrades, and can wait.
+# The tasks in `link_queue`. A search waits for FRESH rows. BACKLOG rows come from bulk loads and upgrades.
 FRESH, BACKLOG = 4, 5
-# From so many facts in one transaction, they are a bulk load.
+# A transaction with at least this many facts counts as a bulk load.
 BULK_FACTS = 200
-# How many links on each side of a forgotten fact are joined.
+# The number of links on each side of a forgotten fact that are reconnected.
 _BRIDGED_MAX = 4
 
-# Over `r`: turns of a dialogue are not linked. Sections of a document have a key as well as a thread.
+# A condition on `r` that excludes dialogue turns. Document sections also have a thread, but are kept by their key.
 LINKABLE = "r.retired_at IS NULL AND (r.thread IS NULL OR instr(r.key, '#'))"
 
-_SAID = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
+_STATUS_FIELDS = f"substr(r.content, 1, {status.STATUS_CHARS_MAX + 1}), r.type, r.key, r.thread"
 _ADDED = (
-    f"SELECT r.fact_id, {LINKABLE}, o.id, (o.content, o.valid_from) IS NOT (r.content, r.valid_from), {_SAID}"
+    f"SELECT r.fact_id, {LINKABLE}, o.id, (o.content, o.valid_from) IS NOT (r.content, r.valid_from), {_STATUS_FIELDS}"
     " FROM revision AS r LEFT JOIN revision AS o ON o.id ="
     " (SELECT id FROM revision WHERE fact_id = r.fact_id AND id <> r.id ORDER BY number DESC LIMIT 1) WHERE r.id = ?"
 )
@@ -31,14 +31,14 @@ _QUEUE = f"INSERT OR IGNORE INTO link_queue SELECT ?, r.id FROM revision AS r WH
 
 
 def add_revision(tx: Tx, row_id: int) -> None:
-    """Mark a new revision if it is sure status, and queue it. A changed text or date loses its links at once."""
+    """Mark a new revision if it is definite status, and queue it. A changed text or date drops its links."""
     row: Any = tx.execute(_ADDED, (row_id,)).fetchone()
-    fact_id, is_linkable, previous, has_changed, *said = row
-    if status.is_status(*said):
+    fact_id, is_linkable, previous, has_changed, *fields = row
+    if status.is_status(*fields):
         tx.execute("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", (row_id, STATUS))
     if previous is not None and has_changed and value(tx, _IS_CONNECTED, (fact_id,)):
         tx.execute(f"{_QUEUE} r.fact_id IN (SELECT later FROM fact_link WHERE earlier = ?)", (FRESH, fact_id))
-        # By sync an older revision can arrive late. It retires at once, and the current one needs its links back.
+        # Sync can deliver an older revision late. It is retired immediately, and the current one needs its links back.
         tx.execute(f"{_QUEUE} r.fact_id = ?", (FRESH, fact_id))
         _detach(tx, fact_id)
     if is_linkable:
@@ -46,29 +46,29 @@ def add_revision(tx: Tx, row_id: int) -> None:
 
 
 def add_revisions_after(tx: Tx, last_id: int) -> None:
-    """As `add_revision`, for the first revisions of new facts after the row `last_id`."""
+    """Mark and queue the first revisions of the new facts after the row `last_id`."""
     count = mark_status(tx, last_id, integer(tx, "SELECT max(id) FROM revision"))
     tx.execute(f"{_QUEUE} r.id > ?", (BACKLOG if count >= BULK_FACTS else FRESH, last_id))
 
 
 def mark_status(tx: Tx, after: int, last: int) -> int:
-    """Mark the sure status among a range of rows. Returns how many rows there are."""
+    """Mark the definite status facts in a range of rows, and return the number of rows in the range."""
     rows: list[Any] = tx.execute(
-        f"SELECT r.id, {_SAID} FROM revision AS r WHERE id > ? AND id <= ?", (after, last)
+        f"SELECT r.id, {_STATUS_FIELDS} FROM revision AS r WHERE id > ? AND id <= ?", (after, last)
     ).fetchall()
-    marked = [(row_id, STATUS) for row_id, *said in rows if status.is_status(*said)]
+    marked = [(row_id, STATUS) for row_id, *fields in rows if status.is_status(*fields)]
     tx.executemany("INSERT OR REPLACE INTO revision_trait VALUES (?, ?)", marked)
     return len(rows)
 
 
 def queue_again(tx: Tx, row_ids: list[int]) -> None:
-    """Compare these revisions with their neighbours once more, unless they are waiting for that already."""
+    """Queue these revisions for linking again, unless they are already queued."""
     waiting = f"SELECT 1 FROM link_queue WHERE task = {FRESH} AND revision_id = r.id"
     tx.executemany(f"{_QUEUE} r.id = ? AND NOT EXISTS ({waiting})", [(BACKLOG, row_id) for row_id in row_ids])
 
 
 def queue_range(tx: Tx, after: int, last: int) -> None:
-    """Have a range of rows compared again. It is only noted here, so its length costs the transaction nothing."""
+    """Schedule a range of rows for linking. Only the range is stored, so the cost does not depend on its length."""
     marks: Any = dict(tx.execute("SELECT name, value FROM link_progress").fetchall())  # type: ignore[arg-type]
     if "unlinked_up_to" in marks:
         after, last = min(after, marks.get("unlinked_after", 0)), max(last, marks["unlinked_up_to"])
@@ -78,13 +78,13 @@ def queue_range(tx: Tx, after: int, last: int) -> None:
 
 
 def retire_revision(tx: Tx, row_id: int) -> None:
-    """Links stay: readers pass through a retracted fact, and those who ask what was believed still see it."""
+    """Dequeue a retired revision. Its links stay, since traversals and history queries still use them."""
     tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (row_id,))
     tx.execute("DELETE FROM outcome_vector WHERE revision_id = ?", (row_id,))
 
 
 def remove_revision(tx: Tx, row_id: int) -> None:
-    """Delete all rows of a fact that is forgotten. What was linked through it is linked directly."""
+    """Delete all link data of a forgotten fact, and connect its predecessors directly to its successors."""
     retire_revision(tx, row_id)
     tx.execute("DELETE FROM revision_trait WHERE revision_id = ?", (row_id,))
     fact_id = str(value(tx, "SELECT fact_id FROM revision WHERE id = ?", (row_id,)))
@@ -100,7 +100,7 @@ def remove_revision(tx: Tx, row_id: int) -> None:
 
 
 def _detach(tx: Tx, fact_id: str) -> None:
-    """Take a fact out of its group and its links. Another wording of its statement inherits the links."""
+    """Remove a fact from its group and its links. Another wording of its statement inherits the links."""
     group = value(tx, "SELECT group_id FROM fact_repeat WHERE fact_id = ?", (fact_id,))
     if group is not None:
         tx.execute("DELETE FROM fact_repeat WHERE fact_id = ?", (fact_id,))
@@ -115,7 +115,7 @@ def _detach(tx: Tx, fact_id: str) -> None:
 
 
 def join_repeats(tx: Tx, one: tuple[str, str], other: tuple[str, str]) -> bool:
-    """Put two facts, each an id and a date, and their groups into one group. False if they were in one already."""
+    """Merge the repeat groups of two facts, each passed as (id, date). Return False if they were already one."""
     read = "SELECT group_id FROM fact_repeat WHERE fact_id = ?"
     ours, theirs = (value(tx, read, (fact_id,)) for fact_id, _ in (one, other))
     if ours is not None and ours == theirs:
@@ -130,11 +130,11 @@ def join_repeats(tx: Tx, one: tuple[str, str], other: tuple[str, str]) -> bool:
 
 
 def rebuild(tx: Tx) -> None:
-    """Delete everything, mark the sure status again, and queue all facts."""
+    """Delete all link data, mark definite status again, and queue all facts."""
     for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress"):
         tx.execute(f"DELETE FROM {table}")
-    kept = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.KEPT} AND r.retired_at IS NULL"
-    tx.execute(f"DELETE FROM outcome_vector WHERE revision_id NOT IN ({kept})")
+    sessions = f"SELECT r.id FROM revision AS r WHERE {kept_sessions.KEPT} AND r.retired_at IS NULL"
+    tx.execute(f"DELETE FROM outcome_vector WHERE revision_id NOT IN ({sessions})")
     tx.execute("DELETE FROM link_queue")
     last = integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
     for after in range(0, last, 10_000):

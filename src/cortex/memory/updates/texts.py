@@ -1,4 +1,4 @@
-"""Facts as they are compared: their text, dates, role and vectors."""
+"""Facts in the form in which they are compared: text, dates, role and vectors."""
 
 import json
 import re
@@ -14,7 +14,7 @@ from cortex.memory.updates.wording import Wording
 from cortex.retrieval.embed.model_files import DIMENSION
 from cortex.retrieval.index import vector_store
 
-# How many sentences of a session and passages of a long fact are compared, and how much of a text is read.
+# Limits on the sentences of a session and the passages of a fact that are compared, and on the characters read.
 SENTENCES_MAX = 16
 PASSAGES_MAX = 4
 _READ_CHARS = 3_000
@@ -22,7 +22,7 @@ _SENTENCE_WORDS_MIN = 3
 
 _SENTENCE_END = re.compile(r"(?<=[.!?。])\s+")
 _COMMIT_START = re.compile(r"(?:^|, )[0-9a-f]{7,40} |, (?=[A-Z])")
-# Most sessions end with such a sentence, whatever they were about.
+# Routine closing sentences, which most sessions have whatever their subject.
 _ROUTINE = re.compile(
     r"\b(?:tests?|specs?|suite|checks?|lint|typecheck|ci|build)\b.{0,40}\b(?:pass\w*|green|clean|succeed\w*)\b"
     r"|^(?:let me know|i (?:also )?(?:added|wrote|updated) (?:\w+ ){0,2}(?:tests?|docs|readme)\b)"
@@ -56,9 +56,9 @@ OUTCOME_VECTORS = (
 
 
 class ComparedText:
-    """One current revision in one of the files. It holds from `since` to `until`, which is "~" for no end.
+    """A current revision in one of the databases. It is valid from `since` to `until`, which is "~" for no end.
 
-    `codes` are its vectors as signed bytes, one after the other, if it is to be compared by meaning.
+    `codes` holds its vectors as concatenated signed bytes, if it is to be compared by vectors.
     """
 
     def __init__(self, file: int, row: Any) -> None:
@@ -80,27 +80,27 @@ class ComparedText:
         self.is_revised: bool = row[12] > 1
         self.trait: int | None = row[13]
         self.group: str | None = row[14]
-        # By the fact's own date. Facts of one date are in the order in which they were first stored.
+        # Sorts by the fact's own date, and then by when it was first stored.
         self.order: str = row[15]
         self.codes = b""
 
     @property
     def is_linked_at_all(self) -> bool:
-        """False for episodes that no hook wrote and for patterns: they record events, which nothing updates."""
+        """False for patterns and for episodes that no hook wrote, since they record events that cannot be updated."""
         return self.is_outcome or self.type not in {"episode", "pattern"}
 
     @cached_property
     def wording(self) -> Wording:
-        """The whole text; of a session only its sentences."""
+        """The wording of the full text, or for a session only of its sentences."""
         return Wording(" ".join(list_sentences(self.content)) if self.is_outcome else self.content)
 
     @cached_property
     def sentences(self) -> list[Wording]:
-        """The sentences of a session, or else the whole text."""
+        """The sentences of a session, or else the full text."""
         return [*map(Wording, list_sentences(self.content))] if self.is_outcome else [self.wording]
 
     def list_replacements(self) -> list[tuple[str, str]]:
-        """The ids, earlier and later, of the explicit replacements that its `meta` records."""
+        """Return the (earlier id, later id) pairs of the explicit replacements recorded in `meta`."""
         meta = json.loads(self._meta or "{}")
         successor, shared = meta.get(replacements.REPLACED_BY), meta.get(replacements.REPLACES_SHARED)
         pairs = [(one, self.id) for one in shared[: replacements.CHAIN_MAX]] if isinstance(shared, list) else []
@@ -110,12 +110,12 @@ class ComparedText:
 
 
 def read_texts(tx: Tx, file: int, row_ids: Iterable[int]) -> dict[int, ComparedText]:
-    """Those of these revisions that can be linked, by their rows."""
+    """Read the linkable revisions among `row_ids`, by row id."""
     return {row[0]: ComparedText(file, row) for row in tx.execute(_READ, (json.dumps(list(row_ids)),))}
 
 
 def attach_vectors(tx: Tx, texts: Iterable[ComparedText], model: str) -> None:
-    """Set the `codes` of texts of this file."""
+    """Load the `codes` of texts that belong to this database."""
     by_row = {text.row_id: text for text in texts}
     for sql, are_outcomes in ((_VECTORS, False), (OUTCOME_VECTORS, True)):
         if wanted := [row_id for row_id, text in by_row.items() if text.is_outcome == are_outcomes]:
@@ -126,12 +126,12 @@ def attach_vectors(tx: Tx, texts: Iterable[ComparedText], model: str) -> None:
 
 
 def list_sentences(session: str) -> list[str]:
-    """The commit subjects of a kept session and the sentences of its outcomes, without the routine ones."""
-    found: list[str] = []
+    """Return a saved session's commit subjects and outcome sentences, without the routine ones."""
+    sentences: list[str] = []
     for name, _, text in (line.partition(": ") for line in session.split("\n")):
         if name == kept_sessions.COMMITS:
-            found += _COMMIT_START.split(text)
+            sentences += _COMMIT_START.split(text)
         elif name in {kept_sessions.OUTCOME, kept_sessions.FOUND}:
-            found += [one for one in _SENTENCE_END.split(text.strip("“”")) if not _ROUTINE.search(one)]
-    telling = (one for one in found if one.count(" ") >= _SENTENCE_WORDS_MIN - 1 or not one.isascii())
-    return list(dict.fromkeys(telling))[:SENTENCES_MAX]
+            sentences += [one for one in _SENTENCE_END.split(text.strip("“”")) if not _ROUTINE.search(one)]
+    informative = (one for one in sentences if one.count(" ") >= _SENTENCE_WORDS_MIN - 1 or not one.isascii())
+    return list(dict.fromkeys(informative))[:SENTENCES_MAX]

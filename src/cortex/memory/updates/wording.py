@@ -1,4 +1,4 @@
-"""Compare two texts by their words. Pure. The checks without a word list work in any language."""
+"""Pure functions that compare two texts by their words. Checks that use no word list work in any language."""
 
 import math
 import re
@@ -13,14 +13,14 @@ from cortex.memory.statements.normal_form import normalize_statement
 from cortex.memory.updates.openers import are_same_words, strip_opener
 from cortex.retrieval.index import full_text, languages, unspaced
 
-# How much of a text is compared.
+# Only the start of a text is compared.
 COMPARED_CHARS = 1_000
-# A run of so many words that several facts share is a form that an agent fills in.
+# A run of this many words that several facts share indicates a template that an agent fills in.
 FORMULA_WORDS = 10
 
 _STEM_CHARS = 5
 _STEM_CHARS_MIN = 3
-# Preferences are said again in ever new words, so they need fewer words in common than other statements.
+# Preferences are often restated in different words, so they have a lower threshold than other statements.
 _PREFERENCE_COSINE = 0.72
 _REPEAT_OVERLAP_MIN = 0.4
 
@@ -61,74 +61,74 @@ _SKIPPED = full_text.STOP_WORDS | languages.RUSSIAN.stop_words | FILLERS
 
 
 class Wording:
-    """One text. Each property is worked out when it is first needed."""
+    """A text with lazily computed features."""
 
     def __init__(self, text: str) -> None:
         self.text = strip_opener(text[:COMPARED_CHARS])
 
     @cached_property
     def words(self) -> list[str]:
-        """All words and numbers in their order, in lower case."""
+        """All words and numbers in order, in lowercase."""
         return _WORD.findall(_CAMEL_CASE.sub(" ", self.text).lower())
 
     @cached_property
     def is_foreign(self) -> bool:
-        """Whether it is in another language than English."""
+        """True if the text is not in English."""
         return is_foreign(self.text)
 
     @cached_property
     def terms(self) -> frozenset[str]:
-        """The stems of the words that say what it is about. Numbers are left out: an update changes them."""
+        """The stems of the content words. Numbers are left out, because an update changes them."""
         words, pairs = self.words, []
         if unspaced.holds_any(self.text):
             words, pairs = unspaced.others(words), unspaced.telling_pairs(unspaced.find_runs(self.text))
         latin = languages.detect_latin(words, full_text.STOP_WORDS)
         skipped = _SKIPPED if latin is None else _SKIPPED | latin.stop_words
-        kept = set(words).difference(skipped).difference(statement_words.NUMBERS)
-        return frozenset([_stem(word) for word in kept if len(word) > 1 and not word.isdigit()] + pairs)
+        content_words = set(words).difference(skipped).difference(statement_words.NUMBERS)
+        return frozenset([_stem(word) for word in content_words if len(word) > 1 and not word.isdigit()] + pairs)
 
     @cached_property
     def tools(self) -> frozenset[str]:
-        """The tools that it names, of those that have well-known rivals."""
+        """The tools named in the text that have well-known competitors."""
         return frozenset(subjects.CHOICES.keys() & self.words)
 
     @cached_property
     def names(self) -> frozenset[str]:
-        """The words that look like names of products or people. So does the first in "Jonas handles it"."""
-        found = {name.lower() for name in _NAME.findall(self.text)}
+        """The words that look like names of products or people, including the first word in "Jonas handles it"."""
+        capitalised = {name.lower() for name in _NAME.findall(self.text)}
         first, second, *_ = *self.words, "", ""
         is_subject = first not in _SKIPPED and second.endswith("s") and second not in _VERBS
-        return frozenset(found | {first} if is_subject else found)
+        return frozenset(capitalised | {first} if is_subject else capitalised)
 
     @cached_property
     def numbers(self) -> frozenset[str]:
-        """Its numbers, also those in words."""
+        """The numbers in the text, including spelled-out ones."""
         spelled = (statement_words.NUMBERS[word] for word in self.words if word in statement_words.NUMBERS)
         return frozenset([*_NUMBER.findall(self.text), *spelled])
 
     @cached_property
     def value_kinds(self) -> frozenset[str | None]:
-        """The kinds of values that it gives, such as a time of day or a size."""
-        return frozenset(found.lastgroup for found in _VALUES.finditer(self.text.lower()))
+        """The kinds of values in the text, such as a time of day or a size."""
+        return frozenset(match.lastgroup for match in _VALUES.finditer(self.text.lower()))
 
     @cached_property
     def tells_of_change(self) -> bool:
-        """Whether it has a word such as "now" or "moved"."""
+        """True if the text has a word such as "now" or "moved"."""
         return bool(_CHANGE.search(self.text.lower()))
 
     @cached_property
     def phrases(self) -> frozenset[tuple[str, ...]]:
-        """Its runs of FORMULA_WORDS words."""
+        """All runs of FORMULA_WORDS consecutive words."""
         return frozenset(zip(*(self.words[start:] for start in range(FORMULA_WORDS)), strict=False))
 
     @cached_property
     def normal_form(self) -> tuple[str, ...]:
-        """Equal for texts that surely say the same."""
+        """A form that is equal for texts that certainly say the same."""
         return normalize_statement(self.text)
 
     @cached_property
     def parsed(self) -> ParsedStatement | None:
-        """The text as the audit compares it."""
+        """The text as parsed for the audit's comparison."""
         return parse_statement(self.text)
 
 
@@ -142,23 +142,23 @@ def _stem(word: str) -> str:
 
 
 def measure_overlap(one: Wording, other: Wording) -> float:
-    """The share of their terms that two texts have in common, from 0 to 1."""
+    """Return the fraction of terms that two texts share, from 0 to 1."""
     return len(one.terms & other.terms) / math.sqrt(len(one.terms) * len(other.terms) or 1)
 
 
 def measure_likeness(one: Wording, other: Wording) -> float:
-    """How alike two texts are without a model: their overlap, where rival tools count as a shared term."""
+    """Return the word overlap of two texts, counting a pair of competing tools as a shared term."""
     shared = len(one.terms & other.terms) + name_rival_tools(one, other)
     return min(1.0, shared / math.sqrt(len(one.terms) * len(other.terms) or 1))
 
 
 def name_rival_tools(one: Wording, other: Wording) -> bool:
-    """Whether they name different tools for one job."""
+    """Check whether two texts name different tools for the same job."""
     return bool(one.tools and other.tools) and subjects.name_rivals(one.tools, other.tools)
 
 
 def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferences: bool) -> bool:
-    """Whether `new` says what `old` says. `cosine` is that of their vectors, where the model can judge them."""
+    """Check whether `new` repeats `old`. `cosine` is that of their vectors, or None if the model is unsuitable."""
     if new.terms == old.terms and are_same_words(new.text, old.text):
         return True
     if cosine is None:
@@ -167,7 +167,7 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
         return False
     if measure_overlap(new, old) < _REPEAT_OVERLAP_MIN or new.numbers != old.numbers:
         return False
-    # The word lists that tell a paraphrase from another value are English.
+    # The word lists that distinguish a paraphrase from another value cover only English.
     if new.tells_of_change != old.tells_of_change or new.is_foreign or not (new.parsed and old.parsed):
         return False
     # The same terms in another order can say something else: "A goes to B" and "B goes to A".
@@ -180,29 +180,32 @@ def is_repeat(new: Wording, old: Wording, cosine: float | None, *, are_preferenc
 
 
 def _only_adds_or_drops(one: ParsedStatement, other: ParsedStatement) -> bool:
-    """Whether the terms that both have stand in the same order, and neither names a value of its own."""
-    own = [term for term in (*one.terms, *other.terms) if term.stem not in one.stems & other.stems]
-    orders = [list(dict.fromkeys(term.stem for term in each.terms if term not in own)) for each in (one, other)]
-    is_swap = len(one.terms) == len(other.terms) or bool(own and one.frame == other.frame)
-    return one.negated == other.negated and orders[0] == orders[1] and not is_swap and not any(t.kind for t in own)
+    """Check whether the shared terms have the same order, and neither statement has a value that the other lacks."""
+    unshared = [term for term in (*one.terms, *other.terms) if term.stem not in one.stems & other.stems]
+    orders = [list(dict.fromkeys(term.stem for term in each.terms if term not in unshared)) for each in (one, other)]
+    is_swap = len(one.terms) == len(other.terms) or bool(unshared and one.frame == other.frame)
+    return one.negated == other.negated and orders[0] == orders[1] and not is_swap and not any(t.kind for t in unshared)
 
 
 def are_numbered_apart(one: Wording, other: Wording) -> bool:
-    """Whether they are two items of a list: "Rule 1: …" and "Rule 2: …"."""
+    """Check whether two texts are different items of a list: "Rule 1: …" and "Rule 2: …"."""
     first, second = _NUMBERED.match(one.text), _NUMBERED.match(other.text)
     return first is not None and second is not None and first[1] != second[1]
 
 
 def has_other_subject(new: Wording, old: Wording) -> bool:
-    """Whether the two begin with different words and then go on alike: one statement about two things."""
+    """Check whether two texts start with different words and then continue alike, and so describe two things."""
     if len(new.terms & old.terms) == 0:
         return False
     ours, theirs = ([_stem(word) for word in each.words[:12]] for each in (new, old))
     blocks = SequenceMatcher(None, ours, theirs, autojunk=False).get_opcodes()
     for place, (kind, start, end, other_start, other_end) in enumerate(blocks[:-1]):
         if kind == "replace" and start <= 3 and end - start <= 2 and other_end - other_start <= 2:
-            own, others = new.terms.intersection(ours[start:end]), old.terms.intersection(theirs[other_start:other_end])
+            new_subject, old_subject = (
+                new.terms.intersection(ours[start:end]),
+                old.terms.intersection(theirs[other_start:other_end]),
+            )
             alike_after = sum(to - since for kind, since, to, _, _ in blocks[place + 1 :] if kind == "equal")
-            if own and others and alike_after >= 2:
-                return others.isdisjoint(new.terms)
+            if new_subject and old_subject and alike_after >= 2:
+                return old_subject.isdisjoint(new.terms)
     return False
