@@ -49,7 +49,7 @@ class CapturedLesson(NamedTuple):
 
 
 class SharedLesson(NamedTuple):
-    """The link between a shared lesson and its episode. It holds no text, since a forget elsewhere could not erase it."""
+    """The link from a shared lesson to its episode. It has no text, which a forget elsewhere could not erase."""
 
     private_id: str
     shared_id: str

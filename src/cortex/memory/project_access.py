@@ -1,4 +1,4 @@
-"""Which projects a caller may see: all of them, or those whose names fit a pattern."""
+"""The projects that a caller may access: all of them, or those whose names match a pattern."""
 
 import unicodedata
 from typing import Any
@@ -7,10 +7,10 @@ from cortex.base.project_patterns import match_globs, to_glob
 
 
 class ProjectAccess:
-    """Patterns of project names, in which `*` stands for any text and everything else for itself. None means all."""
+    """A set of project name patterns, in which `*` is the only wildcard. None allows all projects."""
 
     def __init__(self, patterns: tuple[str, ...] | None = None) -> None:
-        # Names are stored composed, and some systems type patterns apart.
+        # Project names are stored in NFC, but some systems produce decomposed input.
         self.patterns = patterns and tuple(unicodedata.normalize("NFC", pattern) for pattern in patterns)
 
     def __eq__(self, other: object) -> bool:
@@ -24,15 +24,15 @@ class ProjectAccess:
 
     @property
     def limited(self) -> bool:
-        """Whether there may be projects beyond it."""
+        """True if access is restricted by patterns."""
         return self.patterns is not None
 
     def includes(self, project: str) -> bool:
-        """Whether a project may be seen, whether or not there is one of that name."""
+        """Check whether a project name is accessible. The project need not exist."""
         return self.patterns is None or match_globs(map(to_glob, self.patterns), project)
 
     def condition(self, column: str) -> tuple[str, dict[str, Any]]:
-        """SQL that holds where `column` names a project that may be seen, and its bindings."""
+        """Return an SQL condition that is true if `column` names an accessible project, and its bindings."""
         if self.patterns is None:
             return "1", {}
         globs = {f"reach_{n}": to_glob(pattern) for n, pattern in enumerate(self.patterns)}

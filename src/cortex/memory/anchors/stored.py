@@ -83,7 +83,8 @@ def find_anchored(tx: Tx, filters: lookup.Filters, view: TimeView, limit: int | 
     """Return the facts that have anchors, most recently changed first. Long texts are truncated as in a briefing."""
     filter_sql, filter_params = filters.condition()
     visible, bindings = view.condition()
-    read = f"SELECT {lookup.columns(limits.RECALL_FACT_CHARS)} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
+    selected = lookup.columns(limits.RECALL_FACT_CHARS)
+    read = f"SELECT {selected} {lookup.FROM} WHERE r.id = :id AND {filter_sql} AND {visible}"
     facts: list[Fact] = []
     for row_id in sorted(_scan_rows(tx, filters), reverse=True):
         facts += map(lookup.fact_of_row, tx.execute(read, {**filter_params, **bindings, "id": row_id}))

@@ -96,7 +96,7 @@ class Linker:
         return step is not None
 
     async def link_provisionally(self, count: int) -> None:
-        """Link the last `count` facts by their words, for a process that exits before embedding them. They stay queued."""
+        """Link the last `count` facts by words, if the process exits before embedding them. They stay queued."""
         if step := await self.database.read(partial(self._plan_provisional, count=count)):
             await step()
         if self.shared is not None:
@@ -205,7 +205,7 @@ class Linker:
         return _import_linking().FileReader(tx, file, model, open_index)
 
     async def _embed_sessions(self, model: str, sessions: list[tuple[int, str, str]]) -> None:
-        """Embed each sentence of these session episodes. An episode's own vector mostly reflects boilerplate and paths."""
+        """Embed each sentence of these sessions. A session's own vector mostly reflects boilerplate and paths."""
         from cortex.memory.updates.texts import list_sentences
         from cortex.retrieval.index.vector_segments import quantise
 

@@ -252,7 +252,7 @@ class SemanticIndex:
             size, started = min(2 * size, ROUND_MAX) if quick else max(size // 2, limits.EMBED_BATCH), now
 
     async def settle_if_possible(self, progress: Progress = silent, *, for_ms: int | None = None) -> None:
-        """Run `embed_pending` if the database is writable. Errors are only recorded, so searches and imports continue."""
+        """Run `embed_pending` if the database is writable. Errors are only recorded, so the caller continues."""
         if not self._database.writable:
             return
         version = self._database.version()
@@ -279,7 +279,7 @@ class SemanticIndex:
         return await self._database.read(lambda tx: backlog.count_unread(tx, reach))
 
     async def adopt(self, *, anew: bool = False) -> None:
-        """Switch the database to the current embedder by deleting other embedders' vectors, or optionally all vectors.
+        """Switch the database to the current embedder by deleting other embedders' vectors, or all vectors.
 
         Raises a CortexError if the embedder is unavailable.
         """

@@ -125,7 +125,7 @@ def erase(tx: Tx, log: LogAppender, fact_id: str) -> tuple[int, EntryPosition]:
     tx.execute("DELETE FROM vote_reason WHERE fact = ?", (fact_id,))
     change_versions.mark_forgotten(tx)
     position = log.add("erase", subject=fact_id, project=_read_project_name(tx, row[0]))
-    # Set the tail now. Deleting revisions frees their row ids, so the next `flush_recent` may be a long way off.
+    # Set the tail now. Deleting revisions frees their row ids, which delays the next `flush_recent`.
     tx.execute("UPDATE fact SET erased_at = ?, tail = ? WHERE id = ?", (position.ts, plain(fact_id)[::-1], fact_id))
     return len(revisions), position
 

@@ -140,7 +140,8 @@ def audited_text(
 def _find_secrets(texts: Mapping[str, str]) -> Iterator[str]:
     for name, text in texts.items():
         for credential in credentials.find(text):
-            yield f"the {name} holds what looks like a credential: {credential.kind} at {match.describe_place(text, credential)}"
+            place = match.describe_place(text, credential)
+            yield f"the {name} holds what looks like a credential: {credential.kind} at {place}"
 
 
 def _stem(word: str) -> str:

@@ -191,7 +191,7 @@ def _demote_doubtful_names(parsed: list[Sentence]) -> None:
         titled = _is_titled(sentence)
         for place, name in _list_capitalised_names(sentence):
             _infer_kind(name, sentence.items, place)
-            if titled or sentences.is_number(name.name) or (nouns_capital and _may_be_a_noun(name)):
+            if titled or sentences.is_number(name.name) or (nouns_capital and _can_be_noun(name)):
                 sentence.items[place] = name.name.lower()
     sure = {name_patterns.comparison_key(name.name) for name in _iter_names(parsed) if not name.unsure}
     sure |= {
@@ -211,7 +211,7 @@ def _list_capitalised_names(sentence: Sentence) -> list[tuple[int, Name]]:
     return [(place, item) for place, item in enumerate(sentence.items) if isinstance(item, Name) and item.capital]
 
 
-def _may_be_a_noun(name: Name) -> bool:
+def _can_be_noun(name: Name) -> bool:
     """Check whether a name could be an ordinary noun in a language that capitalises nouns."""
     return name.words == 1 and not (name.name.isupper() or sentences.is_name_anywhere(name.name))
 

@@ -33,11 +33,11 @@ _PHRASES = {
     "<created_by": "created, creates, wrote, built, authored, founded, designed, invented",
 }
 _MEANINGS = {
-    phrase.strip(): (said.lstrip("<"), said.startswith("<"))
-    for said, phrases in _PHRASES.items()
+    phrase.strip(): (predicate.lstrip("<"), predicate.startswith("<"))
+    for predicate, phrases in _PHRASES.items()
     for phrase in phrases.split(",")
 }
-PREDICATES = tuple(dict.fromkeys(said.lstrip("<") for said in _PHRASES))
+PREDICATES = tuple(dict.fromkeys(predicate.lstrip("<") for predicate in _PHRASES))
 
 # Words that do not affect the relation.
 _FILLERS = frozenset(

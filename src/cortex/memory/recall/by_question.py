@@ -60,7 +60,7 @@ def brief_on_question(
 
 
 def _rank_lasting_first(sources: list[Source], view: TimeView, facts: list[Fact], query: str) -> list[Fact]:
-    """Order facts before episodes, unless the query asks what was done. Recent status is kept only as the best match."""
+    """Order facts before episodes, unless the query asks what was done. Recent status stays only if it ranks first."""
     lasting, passing = fading.split_faded(sources, view, facts)
     if not session_questions.asks_for_sessions(query):
         lasting.sort(key=ranks.is_episode)

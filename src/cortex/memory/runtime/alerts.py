@@ -1,6 +1,6 @@
-"""Telling of findings in a ledger: a figure, a line in the log of the program, and a webhook if one is set.
+"""Alerts about ledger findings, sent as a metric, a log line and an optional webhook.
 
-What is told are codes and their number, never what is in the file.
+Alerts contain only finding codes and counts, never the content of the database.
 """
 
 import json
@@ -25,9 +25,9 @@ logger = logging.getLogger("cortex.ledger")
 
 
 class Alerts:
-    """Where findings are told. The webhook is asked on a thread of its own, which keeps nobody waiting.
+    """The alert sender that all verifications of an application share. `close` ends it.
 
-    There is one for all verifications of an application, which ends it by `close`.
+    The webhook is called from a background thread, so that it never blocks a caller.
     """
 
     def __init__(self, webhook: Secret | None = None) -> None:
@@ -38,7 +38,7 @@ class Alerts:
         self._ending = threading.Event()
 
     def report_findings(self, event: str, log: str, origin: str | None, codes: Iterable[str]) -> None:
-        """Tell what was found wrong with a log: how often each code."""
+        """Report how often each finding code occurred in a log."""
         counts = Counter(codes)
         if not counts:
             return
@@ -46,22 +46,22 @@ class Alerts:
             metrics.VERIFICATION_FINDINGS.labels(log, code).inc(count)
             logger.error(json.dumps({"event": event, "log": log, "code": code, "count": count}))
         if self._webhook is not None:
-            told = {"event": event, "log": log, "origin": origin, "at": times.now(), "findings": dict(counts)}
-            self._queue(json.dumps(told).encode())
+            payload = {"event": event, "log": log, "origin": origin, "at": times.now(), "findings": dict(counts)}
+            self._queue(json.dumps(payload).encode())
 
     def settle(self, seconds: float) -> None:
-        """Wait until what was told is out, but no longer than this: for a process that ends now."""
-        ends = time.monotonic() + seconds
-        while self._waiting.unfinished_tasks and time.monotonic() < ends and not self._ending.is_set():
+        """Wait up to `seconds` for queued alerts to be sent, before the process exits."""
+        deadline = time.monotonic() + seconds
+        while self._waiting.unfinished_tasks and time.monotonic() < deadline and not self._ending.is_set():
             self._ending.wait(_POLL_SECONDS)
 
     def close(self) -> None:
-        """Let what was told go out, for a while, and send nothing after that. Safe to call twice."""
+        """Wait briefly for queued alerts, then stop sending. Safe to call twice."""
         self.settle(ALERT_SECONDS)
         self.stop()
 
     def stop(self) -> None:
-        """Send nothing more."""
+        """Stop sending alerts."""
         self._ending.set()
 
     def _queue(self, body: bytes) -> None:
@@ -69,14 +69,14 @@ class Alerts:
             try:
                 self._waiting.put_nowait(body)
             except queue.Full:
-                _complain("too many alerts wait for the webhook; this one is not sent")
+                _log_unsent("the webhook queue is full, so this alert was dropped")
                 return
             if self._thread is None:
                 self._thread = threading.Thread(target=self._send_all, name="cortex-alerts", daemon=True)
                 self._thread.start()
 
     def _send_all(self) -> None:
-        """Until nothing waits; the next alert starts another thread."""
+        """Send alerts until the queue is empty. The next alert starts a new thread."""
         while not self._ending.is_set():
             with self._starting:
                 try:
@@ -90,39 +90,41 @@ class Alerts:
                 self._waiting.task_done()
 
     def _send(self, body: bytes) -> None:
-        """A few attempts, each later than the one before; that none was good is told in the program's log alone."""
-        said = ""
+        """Send an alert, retrying with backoff. A final failure is only logged."""
+        error = ""
         for attempt in range(ALERT_ATTEMPTS_MAX):
             if attempt and self._ending.wait(compute_backoff(ALERT_PAUSE_SECONDS, attempt - 1)):
                 break
-            said, again = self._posted(body)
-            if not again:
+            error, can_retry = self._post(body)
+            if not can_retry:
                 break
-        if said:
-            _complain(said)
+        if error:
+            _log_unsent(error)
 
-    def _posted(self, body: bytes) -> tuple[str, bool]:
-        """What went wrong, empty where nothing did, and whether it is worth another attempt."""
+    def _post(self, body: bytes) -> tuple[str, bool]:
+        """Post an alert once. Return the error message (empty on success), and whether a retry may help."""
         # Imported here, because few commands send an alert and HTTP is slow to load.
         from http import HTTPStatus
 
         from cortex.base.system import http_post
 
         url = str(self._webhook)
-        # Its URL is shown nowhere: who knows it may write there.
+        # The URL is never logged, because anyone who knows it can post to the webhook.
         if http_post.host_of(url) is None:
-            return "alert.webhook is no URL that can be asked", False
+            return "alert.webhook is not a valid URL", False
         answer = http_post.post(url, body, kind=http_post.JSON, most=ALERT_ANSWER_BYTES_MAX, seconds=ALERT_SECONDS)
         if isinstance(answer, http_post.HttpFailure):
-            return f"the webhook could not be asked ({answer.kind})", True
+            return f"cannot reach the webhook ({answer.kind})", True
         if answer.status < HTTPStatus.MULTIPLE_CHOICES:
             return "", False
-        passing = answer.status == HTTPStatus.TOO_MANY_REQUESTS or answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR
-        return f"the webhook answers {answer.status}", passing
+        is_transient = (
+            answer.status == HTTPStatus.TOO_MANY_REQUESTS or answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+        )
+        return f"the webhook returned HTTP {answer.status}", is_transient
 
 
-def _complain(what: str) -> None:
-    logger.warning(json.dumps({"event": "alert_not_sent", "why": what}))
+def _log_unsent(reason: str) -> None:
+    logger.warning(json.dumps({"event": "alert_not_sent", "why": reason}))
 
 
 _POLL_SECONDS = 0.05

@@ -179,7 +179,7 @@ class RedisCache:
             self._submit(lambda client: client.ping())
 
     async def _listen(self) -> None:
-        """Listen for evictions by other processes, so that a forgotten fact leaves this process's memory immediately."""
+        """Listen for evictions by other processes, so that a forgotten fact leaves the local cache immediately."""
         while True:
             try:
                 async with self._client.pubsub() as channel:

@@ -27,10 +27,10 @@ from cortex.retrieval.index.vector_store import PASSAGE
 
 @dataclass(frozen=True)
 class CachedRankings:
-    """The lists of words (None: not searched by them) and of vectors, small in memory, and the rows of the hits.
+    """The full-text list (None if unused) and vector list of a search in compact form, and the rows of its hits.
 
-    The list of vectors goes on for a while behind the part that counts; `whole` says that there are no others. `due`
-    are the facts of these projects that had no vectors yet.
+    The vector list has spare entries beyond the search depth. `whole` is true if it contains all matches. `due` lists
+    the facts of these projects that had no vectors yet.
     """
 
     words: tuple[Sequence[int], Sequence[float]] | None

@@ -18,10 +18,10 @@ from cortex.retrieval.index import full_text, spellings
 
 @dataclass(frozen=True)
 class CachedAnswer:
-    """What an answer was asked for, and the ids of all facts that it shows.
+    """The query of a cached result, and the ids of all facts that the result shows.
 
-    `hits` are those whose near duplicates it names too. `counted` says that facts may count which it does not show: it
-    ranked them with the others, or says how many there are. Facts of the type `always` are in it whatever they say.
+    `hits` are the facts whose near duplicates the result also lists. `counted` is true if facts that are not shown can
+    affect it, through ranking or a count. Facts of the type `always` are included whether or not they match.
     """
 
     query: str
@@ -33,7 +33,7 @@ class CachedAnswer:
 
 @dataclass(frozen=True)
 class NewFacts:
-    """The rows of facts that were added, and those of the values that they may have replaced in their slots."""
+    """The rows of added facts, and the rows of earlier values of their keys, which they may have replaced."""
 
     rows: list[int]
     hidden: list[int]

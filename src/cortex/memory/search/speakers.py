@@ -49,9 +49,9 @@ _PRONOUNS = frozenset({"you", "me"})
 
 @dataclass(frozen=True)
 class Speakers:
-    """All speakers of the searched projects, those that the question names, and the question without these.
+    """All speakers of the searched projects, those that the query names, and the query without their names.
 
-    `asked_role` is the side of a conversation with an assistant whose words the question asks for.
+    `asked_role` is the role in an assistant conversation whose statements the query asks about.
     """
 
     known: frozenset[str]

@@ -61,10 +61,10 @@ class VectorFinder:
         self._bindings = {"model": model, "projects": json.dumps(list(projects))}
 
     def find(self, texts: Sequence[ComparedText]) -> list[Near]:
-        """Return the rows and cosines of each text's nearest sessions and facts. A session's facts are only lessons."""
+        """Return the rows and cosines of the sessions and facts nearest to each text."""
         facts, outcomes = ([text for text in texts if text.is_outcome == wanted] for wanted in (False, True))
         near = dict(zip(facts, self._find_facts(facts), strict=True)) if facts else {}
-        if outcomes:
+        if outcomes:  # a session is compared only with lessons and other sessions
             lessons: list[Any] = self._tx.execute(_LESSONS, self._bindings).fetchall()
             near |= zip(outcomes, _find_nearest(outcomes, lessons, OUTCOME_NEIGHBOURS_MAX), strict=True)
         sessions = _find_nearest(texts, self._read_sessions(), OUTCOME_NEIGHBOURS_MAX)

@@ -51,7 +51,7 @@ class FileReader:
         return subjects
 
     def find_neighbours(self, subjects: Sequence[ComparedText]) -> dict[ComparedText, list[Neighbour]]:
-        """Find neighbours in this database for texts from either one, within the projects that are recalled together."""
+        """Find this database's neighbours of each text, within the projects that are recalled together with it."""
         by_project: dict[str, list[ComparedText]] = defaultdict(list)
         for text in subjects:
             if text.trait != STATUS and text.is_linked_at_all:
