@@ -76,7 +76,6 @@ def list_shared_lessons(tx: Tx) -> list[SharedLesson]:
 
 
 def add_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
-    """Record in the private database that a lesson was shared."""
     text = f"{lesson.shared_id} {lesson.session_key}"
     tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, ?)", (_SHARED + lesson.private_id, text))
 
@@ -87,14 +86,12 @@ def remove_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
 
 
 def is_candidate(fact: Fact) -> bool:
-    """Check whether a fact is a candidate rule that has not been accepted."""
     if CANDIDATE_TAG not in fact.tags or fact.valid_until is None:
         return False
     return fact.valid_until <= times.later(fact.valid_from, seconds=1)
 
 
 def count_candidates(tx: Tx) -> dict[str, int]:
-    """Count the waiting candidate rules of each project that has any."""
     rows: Any = tx.execute(
         "SELECT p.name, count(*) FROM revision AS r JOIN project AS p ON p.id = r.project_id"
         f" WHERE r.retired_at IS NULL AND {IS_CANDIDATE} GROUP BY p.id"
@@ -110,7 +107,6 @@ def find_waiting_candidate(tx: Tx, project: str, text: str) -> str | None:
 
 
 def memory_tag(client: str) -> str:
-    """Return the tag of the facts imported from a client's memory folder."""
     return f"memory:{client}"
 
 
@@ -125,12 +121,10 @@ def is_used(tx: Tx, fact_id: str) -> bool:
 
 
 def choose_lesson_id(tx: Tx, project: str, text: str) -> str:
-    """Return the id that a lesson has or will get."""
     return _choose_id(tx, "lesson", project, text)
 
 
 def choose_candidate_id(tx: Tx, project: str, text: str) -> str:
-    """Return the id that a candidate rule has or will get."""
     return _choose_id(tx, "candidate", project, text)
 
 

@@ -43,7 +43,6 @@ def _has_only_grown(before: Any, current: Any) -> bool:
 
 
 def mark_changed(tx: Tx, names: Iterable[str]) -> None:
-    """Record that the searchable content of these projects changed."""
     # Update one row at a time. A multi-row statement opens a savepoint, which makes FTS5 flush its buffer.
     for name in names:
         tx.execute("UPDATE project SET version = random(), altered = random() WHERE name = ?", (name,))
@@ -61,7 +60,6 @@ def mark_changed_by(tx: Tx, revision_ids: Iterable[int]) -> None:
 
 
 def mark_added_by(tx: Tx, revision_ids: Iterable[int]) -> None:
-    """Record that these revisions got new vectors."""
     mark_added(tx, _list_projects(tx, revision_ids))
 
 

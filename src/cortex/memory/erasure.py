@@ -144,5 +144,4 @@ UNSCRUBBED = "erased_at IS NOT NULL AND scrubbed_at IS NULL"
 
 
 def mark_scrubbed(tx: Tx, fact_ids: Iterable[str], at: str) -> None:
-    """Record that the raw files were scrubbed after these facts were erased."""
     tx.executemany("UPDATE fact SET scrubbed_at = ? WHERE id = ?", [(at, fact_id) for fact_id in fact_ids])

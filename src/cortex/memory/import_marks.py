@@ -35,7 +35,6 @@ class FilePart(NamedTuple):
 
     @property
     def is_section(self) -> bool:
-        """True if the part is a section of a document."""
         name = (self.source or "").rpartition("#")[0]
         return bool(name) and (self.key or "").startswith(f"{name}#")
 
@@ -58,7 +57,6 @@ def derive_secret(key: "NodeKey") -> bytes | None:
 
 
 def compute_mark(secret: bytes, part: FilePart) -> bytes:
-    """Return the mark that a part leaves when it is forgotten."""
     return hmac.digest(secret, part.identify(), "sha256")[:_MARK_BYTES]
 
 
@@ -110,7 +108,6 @@ def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
 
 
 def select_is_import(log: str, idx: str) -> str:
-    """Return the query of `is_import_entry` for two SQL expressions."""
     return (
         f"SELECT {_IS_IMPORT} FROM transactions AS t JOIN transactions AS e ON e.log = t.log"
         f" AND e.idx = t.batch + t.batch_n - 1 WHERE t.log = {log} AND t.idx = {idx}"

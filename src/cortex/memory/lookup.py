@@ -75,12 +75,10 @@ _ROW = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", 
 
 
 def fact_of_row(row: tuple[Any, ...]) -> Fact:
-    """Convert a row of COLUMNS to a Fact."""
     return Fact(**decode_row(row))
 
 
 def decode_row(row: tuple[Any, ...]) -> dict[str, Any]:
-    """Convert a row of COLUMNS to the fields of a Fact."""
     fields = dict(zip(_ROW, row))  # noqa: B905  # the last column, the vote tally, is handled below
     fields["tags"], fields["pinned"] = _decode_tags(fields["tags"]), bool(fields["pinned"])
     if fields["meta"] is not None:
@@ -116,7 +114,6 @@ def read_nearby(tx: Tx, fact_ids: Iterable[str]) -> list[NearbyFact]:
 
 
 def get_revision(tx: Tx, row_id: int) -> Fact:
-    """Return the revision with this row id."""
     row = tx.execute(f"SELECT {COLUMNS} {FROM} WHERE r.id = ?", (row_id,)).fetchone()
     assert row is not None, f"revision row {row_id}"
     return fact_of_row(row)
@@ -187,7 +184,6 @@ def history(tx: Tx, fact_id: str) -> list[Fact]:
 
 
 def facts_keyed_below(tx: Tx, project: str, prefix: str, view: TimeView) -> list[Fact]:
-    """Return a project's facts whose key starts with `prefix`, sorted by key."""
     visible, bindings = view.condition()
     rows = tx.execute(
         f"SELECT {COLUMNS} {FROM} WHERE r.project_id = (SELECT id FROM project WHERE name = :project)"

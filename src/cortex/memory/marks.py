@@ -33,7 +33,6 @@ def is_mark(kind: str, subject: str | None) -> bool:
 
 
 def read_fact_id(digest: bytes) -> str:
-    """Return the id of the fact that a mark's digest refers to."""
     return dashed(digest[:16].hex())
 
 

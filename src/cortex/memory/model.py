@@ -77,7 +77,6 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
 
 
 def is_resolved_false(fact: Fact) -> bool:
-    """Check whether a person resolved the fact as false."""
     return fact.resolved and fact.verdict == "disputed"
 
 
@@ -214,7 +213,6 @@ def slot_notes(fact: Fact, before: str | None, now: str | None, format_id: Calla
 def written_fact(
     fact: Fact, personal: tuple[str, ...], *, slot_before: str | None, slot_now: str | None
 ) -> WrittenFact:
-    """Build the response to a revise request."""
     return WrittenFact(**structs.asdict(fact), personal=list(personal), slot_before=slot_before, slot_now=slot_now)
 
 
@@ -229,7 +227,6 @@ def stored_fact(
     slot_before: str | None,
     slot_now: str | None,
 ) -> StoredFact:
-    """Build the response to a store request."""
     return StoredFact(
         **structs.asdict(fact),
         duplicate=duplicate,

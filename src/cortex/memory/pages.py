@@ -27,7 +27,6 @@ class Snapshot(Struct, frozen=True, array_like=True):
 
 
 def take_snapshot(tx: Tx) -> Snapshot:
-    """Return the current end positions of the logs."""
     rows: list[Any] = tx.execute(
         "SELECT origin, size, ts FROM ledger_log WHERE size > 1 ORDER BY ts DESC, origin LIMIT ?", (NAMED_LOGS_MAX + 1,)
     ).fetchall()

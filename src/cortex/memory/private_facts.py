@@ -42,7 +42,6 @@ def merge_facts(
 
 
 def merge_hook_facts(shared: HookFacts, private: HookFacts, *, hides_user: bool, by_type: bool) -> HookFacts:
-    """Merge a hook's facts from the shared and private databases."""
     facts = [fact for fact in shared.facts if not (hides_user and fact.project == USER)]
     apart = [*shared.unvouched, *private.unvouched]
     if private.facts:

@@ -24,7 +24,6 @@ class ProjectAccess:
 
     @property
     def limited(self) -> bool:
-        """True if access is restricted by patterns."""
         return self.patterns is not None
 
     def includes(self, project: str) -> bool:

@@ -17,7 +17,6 @@ IN_USE = "EXISTS (SELECT 1 FROM revision WHERE project_id = p.id)"
 
 
 def find_number(tx: Tx, name: str) -> int | None:
-    """Return a project's id, or None if nothing was ever stored in it."""
     project_id = value(tx, "SELECT id FROM project WHERE name = ?", (name,))
     assert project_id is None or isinstance(project_id, int)
     return project_id
@@ -29,7 +28,6 @@ def has_facts(tx: Tx, name: str) -> bool:
 
 
 def keep_with_facts(tx: Tx, names: Iterable[str]) -> tuple[str, ...]:
-    """Return the distinct projects among `names` that have facts."""
     return tuple(name for name in dict.fromkeys(names) if has_facts(tx, name))
 
 
@@ -49,13 +47,11 @@ def follow_renames(tx: Tx, name: str) -> str:
 
 
 def find_or_create(tx: Tx, name: str) -> int:
-    """Return a project's id, creating the project if needed."""
     project_id = find_number(tx, name)
     return create(tx, name) if project_id is None else project_id
 
 
 def create(tx: Tx, name: str) -> int:
-    """Create a project and return its id."""
     # The version is random, because the id may be reused from a merged project whose cached results must not match.
     tx.execute("INSERT INTO project (name, altered) VALUES (?, random())", (name,))
     return tx.last_insert_rowid()

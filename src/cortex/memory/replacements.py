@@ -49,13 +49,11 @@ def read_link(fact: Fact) -> str | None:
 
 
 def read_shared_predecessors(fact: Fact) -> list[str]:
-    """Return the ids of the shared facts that a private fact replaced."""
     ids = (fact.meta or {}).get(REPLACES_SHARED)
     return [one for one in ids if isinstance(one, str)][:CHAIN_MAX] if isinstance(ids, list) else []
 
 
 def strip_links(meta: Mapping[str, Any] | None) -> dict[str, Any] | None:
-    """Return `meta` without the keys that record replacements."""
     if meta is None or not (REPLACED_BY in meta or REPLACES_SHARED in meta):
         return None if meta is None else dict(meta)
     return {name: item for name, item in meta.items() if name not in (REPLACED_BY, REPLACES_SHARED)} or None
@@ -106,7 +104,6 @@ def list_naming(tx: Tx, fact: Fact) -> list[Fact]:
 
 
 def list_predecessors(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[Fact]:
-    """Return the accessible facts that this one replaced directly."""
     return [
         old
         for old in list_naming(tx, fact)

@@ -18,11 +18,9 @@ class Period(Struct, frozen=True, kw_only=True):
     label: str
 
     def covers(self, stored: str) -> bool:
-        """Check whether a stored time is inside the period."""
         return (self.since or "") <= stored <= self.until
 
     def describe(self) -> str:
-        """Return the note that is shown with the results."""
         return f"preferring facts dated {self.label}"
 
 
@@ -51,7 +49,6 @@ class TimeView(Struct, frozen=True):
     before: tuple[int, int] | LogSizes | None = None
 
     def condition(self) -> tuple[str, dict[str, Any]]:
-        """Return an SQL condition on a revision aliased `r`, and its bindings."""
         known, bindings = self.known("r")
         if self.as_of is None:
             return known, bindings

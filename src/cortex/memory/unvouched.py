@@ -13,7 +13,6 @@ from cortex.memory.tally_sql import select_tally
 
 
 def unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
-    """Return the ids of the facts that a briefing sets apart."""
     revisions = msgspec.json.encode([(fact.id, fact.revision) for fact in facts]).decode()
     return frozenset(str(fact_id) for (fact_id,) in tx.execute(_AMONG, (revisions,)))
 

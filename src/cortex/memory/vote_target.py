@@ -50,7 +50,6 @@ def find_target(tx: Tx, name: str, reach: ProjectAccess, *, retracted: bool = Fa
 
 
 def check_revision(target: VoteTarget, revision: int | None, digest: str | None) -> None:
-    """Raise RevisionConflict if a vote is for a revision other than the newest."""
     if revision is not None and revision != target.revision:
         raise RevisionConflict(
             f"fact {target.fact} is at revision {target.revision}, not {revision}", "read it again, then retry"

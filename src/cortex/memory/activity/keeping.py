@@ -7,7 +7,6 @@ from cortex.memory.activity.record import ActivityRecord, name_project_mark
 
 
 def is_kept(record: ActivityRecord, client: str, project: str) -> bool:
-    """Check whether the tool calls of a client in a project may be recorded."""
     return not (record.has_mark("off", client) or record.has_mark("off", name_project_mark(client, project)))
 
 

@@ -220,7 +220,6 @@ class ActivityRecord:
 
 
 def decode_lines(data: bytes) -> Iterator[RecordedEvent]:
-    """Decode JSON lines into events, skipping damaged lines."""
     for line in data.split(b"\n"):
         try:
             event = _decode(line)
@@ -240,7 +239,6 @@ def list_records(settings: Settings) -> list[ActivityRecord]:
 
 
 def name_project_mark(client: str, project: str) -> str:
-    """Return the name of a mark that applies to a client in one project."""
     return f"{client}.{_hash_text(project)}"
 
 

@@ -19,7 +19,6 @@ class BriefingAnchors(Struct):
     anchored: list[Fact] = []
 
     def arrange(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
-        """Add the `nearby` facts, and attach the anchor states."""
         return self.attach_states(self.add_nearby(facts, apart))
 
     def add_nearby(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:

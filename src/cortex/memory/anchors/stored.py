@@ -35,14 +35,12 @@ def read_records(meta: Mapping[str, Any] | None) -> list[AnchorRecord]:
 
 
 def write_records(meta: dict[str, Any] | None, records: Sequence[AnchorRecord]) -> dict[str, Any] | None:
-    """Return `meta` with its anchor records replaced by `records`."""
     if records:
         return {**(meta or {}), META_KEY: msgspec.to_builtins(list(records))}
     return strip_records(meta)
 
 
 def strip_records(meta: dict[str, Any] | None) -> dict[str, Any] | None:
-    """Return `meta` without its anchor records."""
     if meta and read_records(meta):
         return {name: item for name, item in meta.items() if name != META_KEY} or None
     return meta
@@ -57,7 +55,6 @@ def summarize_records(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def collect_records(facts: Iterable[Fact]) -> list[AnchorRecord]:
-    """Return the distinct anchor records of these facts."""
     return list(dict.fromkeys(record for fact in facts if fact.meta for record in read_records(fact.meta)))
 
 

@@ -37,7 +37,6 @@ def count_pending(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
 
 
 def has_few_pending(tx: Tx) -> bool:
-    """Check whether all pending embeddings fit in one batch."""
     return _count_tasks(tx, (EMBED_PASSAGES, EMBED_WINDOW), EVERYWHERE, limits.EMBED_BATCH + 1) <= limits.EMBED_BATCH
 
 
@@ -71,7 +70,6 @@ def count_missed(tx: Tx) -> int:
 
 
 def count_unread(tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
-    """Count the accessible revisions whose entities have not been extracted yet."""
     return _count_tasks(tx, (EXTRACT,), reach)
 
 

@@ -66,7 +66,6 @@ if hasattr(os, "register_at_fork"):
 
 
 def _submit(work: Callable[[], None]) -> None:
-    """Run `work` on an idle thread, or on a new one."""
     try:
         inbox = _idle.pop()
     except IndexError:

@@ -43,7 +43,6 @@ class EmbedderHandle:
 
     @property
     def name(self) -> str | None:
-        """The embedder's name, or None if there is no embedder."""
         return self._name or choose.embedder_name(self._settings)
 
     def unavailable_reason(self) -> str | None:
@@ -132,7 +131,6 @@ class EmbedderHandle:
             done.set()
 
     async def embed_in_thread(self, texts: Sequence[str]) -> "Vectors":
-        """Embed the texts off the event loop, within the configured timeout."""
         try:
             return await call_with_timeout(lambda: self.vectors(texts), self._settings.embedder_timeout_ms / 1000)
         except Unavailable as error:

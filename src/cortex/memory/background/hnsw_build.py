@@ -55,7 +55,6 @@ class HnswBuilder:
         return sum(built)
 
     def close(self) -> None:
-        """Stop the thread."""
         self._worker.stop()
 
     async def _run_round(self) -> bool:

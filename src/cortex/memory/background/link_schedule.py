@@ -62,7 +62,6 @@ class LinkThread:
         self._quiet = -1, time.monotonic()
 
     def wake(self) -> None:
-        """Signal that facts may be waiting to be linked."""
         with self._waking:
             self._caught_up.clear()
             self._woken, self._woken_at = True, time.monotonic()
@@ -83,7 +82,6 @@ class LinkThread:
                 self._hurried.clear()
 
     def stop(self) -> None:
-        """Stop after the current round."""
         self._stopping.set()
         self._hurried.set()
         self._worker.stop()

@@ -44,7 +44,6 @@ class LinkMethod(NamedTuple):
 
     @property
     def round_facts(self) -> int:
-        """The number of facts that one round judges."""
         return ROUND_FACTS_BY_WORDS if self.model == WORDS else ROUND_FACTS
 
 
@@ -194,7 +193,6 @@ class Linker:
         return partial(self.database.write, write)
 
     def open_reader(self, tx: Tx, file: int, model: str) -> Any:
-        """Return a `FileReader` on a snapshot of this database."""
 
         def open_index() -> "VectorIndex":
             if model == self._embedder.name:

@@ -95,7 +95,6 @@ class SemanticIndex:
         self._loading_reranker = threading.Lock()
 
     def committed(self) -> None:
-        """Wake the indexing thread, because this process changed facts."""
         self.commits += 1
         if self._background:
             self._worker.wake()
@@ -293,7 +292,6 @@ class SemanticIndex:
         await self._database.write(write)
 
     def waiting(self, tx: Tx, reach: ProjectAccess = EVERYWHERE) -> int:
-        """Count the accessible facts that still need embedding."""
         return backlog.count_pending(tx, reach)
 
     def close(self) -> None:
@@ -395,5 +393,4 @@ class SemanticIndex:
         return packed
 
     def note(self, error: Exception) -> None:
-        """Record an error for status reports."""
         self.trouble = str(error) if isinstance(error, CortexError) else f"indexing stopped: {error!r}"

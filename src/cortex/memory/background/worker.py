@@ -50,7 +50,6 @@ class Worker:
         self.stopped = False
 
     def wake(self) -> None:
-        """Signal that there may be work."""
         self._woken.set()
         if self._thread is None and not self.stopped:
             with self._starting:

@@ -35,7 +35,6 @@ def select_facts(
 
 
 def drop_segments(tx: Tx, fact_ids: Sequence[str]) -> None:
-    """Delete the vector segments that contain facts that are about to be erased."""
     ids = (msgspec.json.encode(fact_ids).decode(),)
     # Removing one vector would rewrite its segment, so the segments are dropped and packed again later.
     segments: Any = tx.execute(
@@ -48,7 +47,6 @@ def drop_segments(tx: Tx, fact_ids: Sequence[str]) -> None:
 
 
 def erase_facts(tx: Tx, log: LogAppender, fact_ids: Sequence[str]) -> None:
-    """Erase the facts that still exist, each with its own ledger entry."""
     drop_segments(tx, fact_ids)
     ids = (msgspec.json.encode(fact_ids).decode(),)
     existing: list[Any] = tx.execute(

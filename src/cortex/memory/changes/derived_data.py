@@ -34,7 +34,6 @@ def index_revision(tx: Tx, row_id: int, *, turn: bool) -> None:
 
 
 def index_revisions_after(tx: Tx, last_id: int) -> None:
-    """Index all revisions that were inserted after the row `last_id`."""
     for task in (EMBED_PASSAGES, EXTRACT):
         tx.execute("INSERT OR IGNORE INTO pending SELECT ?, id FROM revision WHERE id > ?", (task, last_id))
     updates.add_revisions_after(tx, last_id)
@@ -116,7 +115,6 @@ def _move_few(tx: Tx, row_ids: Sequence[int], move: Callable[[], None]) -> None:
 
 
 def remove_revision(tx: Tx, row_id: int) -> None:
-    """Delete all data derived from a revision that is about to be deleted."""
     dialogue_windows.remove_turn(tx, row_id)
     full_text.remove(tx, row_id)
     near_duplicates.remove(tx, row_id)

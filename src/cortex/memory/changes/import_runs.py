@@ -29,7 +29,6 @@ class ImportRun(Struct, frozen=True, kw_only=True):
 
 
 def find_unfinished(tx: Tx, project: str, digest: bytes, form: str) -> ImportRun | None:
-    """Return the interrupted import of the same file into this project, if any."""
     row = tx.execute(
         "SELECT i.id, p.name, i.name, i.format, i.digest, i.salt, i.position, i.stored, i.duplicates, i.skipped"
         " FROM import_run AS i JOIN project AS p ON p.id = i.project_id"

@@ -99,7 +99,6 @@ def was_forgotten(tx: Tx, origin_id: str, project: str) -> bool:
 
 
 def derive_endings(origin_id: str, project: str) -> tuple[str, str]:
-    """Return the two endings that the id of a restored fact can have."""
     return origin_id[-_ENDING_DIGITS:], ids.uuid8(f"{origin_id} {project}")[-_ENDING_DIGITS:]
 
 

@@ -195,7 +195,6 @@ def _report_secrets(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]
 
 
 def _report_similar(statements: Sequence[AuditedText]) -> Iterator[AuditFinding]:
-    """Yield the groups of statements that contradict or repeat each other."""
     relations = dict(_relate_near_duplicates(statements)) | dict(_relate_semantically(statements))
     for relation, why in _WHY_CONTRADICTION.items():
         for places in _group(relations, relation):
@@ -219,7 +218,6 @@ def _group(relations: Mapping[tuple[int, int], Relation], wanted: Relation) -> I
 
 
 def _relate_near_duplicates(statements: Sequence[AuditedText]) -> Iterator[tuple[tuple[int, int], Relation]]:
-    """Relate texts of any length that use mostly the same words."""
     for first, second in _find_near_duplicates(statements):
         pair = statements[first], statements[second]
         if (pair[0].negations - pair[1].negations) % 2:
@@ -230,7 +228,6 @@ def _relate_near_duplicates(statements: Sequence[AuditedText]) -> Iterator[tuple
 
 
 def _relate_semantically(statements: Sequence[AuditedText]) -> Iterator[tuple[tuple[int, int], Relation]]:
-    """Relate the short statements of each project by their vectors and terms."""
     projects: dict[str, dict[int, ParsedStatement]] = defaultdict(dict)
     for place, each in enumerate(statements):
         if each.parsed is not None:

@@ -74,7 +74,6 @@ _OF_FACT = f"{_ENTRIES} WHERE t.subject = ? AND t.kind IN ('fact', 'revise', 're
 
 
 def _parse_entry(row: tuple[Any, ...]) -> _Entry:
-    """Convert a row of _ENTRIES."""
     fields = dict(zip(FACT_FIELDS, row[-len(FACT_FIELDS) :], strict=True))
     return _Entry._make((*row[: -len(FACT_FIELDS)], fields))
 
@@ -213,7 +212,6 @@ def _check_entry(tx: Tx, entry: _Entry, rule: _Rule, erasures: Erasures) -> tupl
 
 
 def _check_recorded(entry: _Entry, erasures: Erasures) -> tuple[str, str] | None:
-    """Check the revision that a `fact` or `revise` entry recorded."""
     if entry.row is None:
         return None if entry.subject in erasures else ("FACT_MISSING", f"a revision of fact {entry.subject} is missing")
     if entry.fact_project is None:
@@ -257,7 +255,6 @@ def _check_retired(entry: _Entry) -> tuple[str, str] | None:
 
 
 def _compute_derived_columns(entry: _Entry) -> tuple[str | None, int]:
-    """Recompute the `grams` and `fingerprint` columns."""
     assert entry.own_project is not None
     fields = entry.said
     mark = facts.duplicate_key(

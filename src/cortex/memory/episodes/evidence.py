@@ -24,12 +24,10 @@ _CUE_STEMS = frozenset({"rever", "undo", "undid", "rollb", "roll", "rolle", "rol
 
 
 def list_stems(text: str) -> frozenset[str]:
-    """Return the word stems by which texts are compared."""
     return frozenset(word.removesuffix("s")[:_STEM_CHARS] for word in words(text) if not word.isdigit())
 
 
 def order_by_time(episode: Episode) -> tuple[str, str]:
-    """Return the key that sorts episodes chronologically."""
     return episode.happened_at, episode.id
 
 

@@ -33,7 +33,6 @@ class EpisodeData(Struct, frozen=True, kw_only=True):
     basis: OutcomeBasis = "stated"
 
     def format_content(self) -> str:
-        """Return the content of the episode's fact."""
         lines = [self.task, f"Outcome: {self.outcome}", *(f"Lesson: {lesson}" for lesson in self.lessons)]
         return "\n".join([*lines, f"Touched: {name_units(self.units)}"] if self.units else lines)
 
@@ -62,7 +61,6 @@ class PatternData(Struct, frozen=True, kw_only=True):
         return f"succeeded in {self.successes} of {len(self.evidence)} episodes ({self.success_rate:.0%})"
 
     def format_content(self) -> str:
-        """Return the content of the pattern's fact."""
         where = f" in {name_units(self.units)}" if self.units else ""
         return "\n".join(
             [f"Work like “{self.task}”{where} {self.describe_success()}.", *map("Lesson: {}".format, self.lessons)]
@@ -78,7 +76,6 @@ class WorkPattern(PatternData, frozen=True, kw_only=True):
 
 
 def name_units(units: list[str]) -> str:
-    """List the first symbols, and count the rest."""
     more = len(units) - _NAMED_UNITS_MAX
     return ", ".join(units[:_NAMED_UNITS_MAX]) + (f" and {more} more" if more > 0 else "")
 
@@ -125,7 +122,6 @@ def parse_session(content: str) -> EpisodeData:
 
 
 def read_commit_subjects(content: str) -> str:
-    """Return the comma-separated commit subjects in the text that a hook saved."""
     return re.sub(r"(^|, )[0-9a-f]{7,40} ", r"\1", _read_list(content, kept_sessions.COMMITS))
 
 

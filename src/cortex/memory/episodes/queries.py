@@ -32,7 +32,6 @@ def read_facts(tx: Tx, kind: str, filters: lookup.Filters, view: TimeView) -> It
 
 
 def read_episodes(tx: Tx, filters: lookup.Filters, view: TimeView) -> Iterator[Episode]:
-    """Yield the episodes, latest first."""
     return map(read_episode, read_facts(tx, EPISODE, filters, view))
 
 
@@ -63,7 +62,6 @@ def is_unsupported(transactions: Iterable[Tx], view: TimeView, fact: Fact) -> bo
 
 
 def map_imported_ids(facts: Iterable[Fact]) -> dict[str, str]:
-    """Map the original ids of imported facts to their ids in this database."""
     origins = ((fact.id, (fact.meta or {}).get("imported")) for fact in facts)
     return {str(origin.get("id")): fact_id for fact_id, origin in origins if isinstance(origin, dict)}
 

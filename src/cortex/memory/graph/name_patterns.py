@@ -66,7 +66,6 @@ def classify(core: str, *, code: bool = False) -> tuple[str, str] | None:
 
 
 def installed_package(core: str) -> str | None:
-    """Return the package that an installer's argument names."""
     if pinned := _PINNED.fullmatch(core):
         return pinned[1]
     name = core.partition("[")[0]
@@ -82,7 +81,6 @@ def has_hump(word: str) -> bool:
 
 
 def date_entity(year: int, month: int, number: int | None) -> tuple[str, str] | None:
-    """Return a date as an entity kind and name, or None if the date is invalid."""
     if not _YEARS[0] <= year <= _YEARS[1]:
         return None
     try:
@@ -137,7 +135,6 @@ def _classify_date(core: str) -> tuple[str, str] | None:
 
 
 def _classify_path(core: str) -> tuple[str, str] | None:
-    """Recognise a file or folder, a website, or a well-known dotted name."""
     if "." not in core and "/" not in core and "\\" not in core and core.lower() not in word_lists.FILE_NAMES:
         return None
     path = _LINE.sub("", core)

@@ -85,7 +85,6 @@ def _is_empty(tx: Tx) -> bool:
 
 
 def is_outdated(tx: Tx) -> bool:
-    """Check whether the tables were filled by older extraction rules."""
     is_current = value(tx, "SELECT value >= ? FROM link_progress WHERE name = ?", (_RULES_VERSION, _VERSION_NAME))
     return not (is_current or _is_empty(tx))
 
@@ -129,7 +128,6 @@ def remove(tx: Tx, revision_id: int) -> None:
 
 
 def rebuild(tx: Tx) -> None:
-    """Rebuild the graph from the current revisions."""
     clear(tx)
     last = 0
     while chunk := _read_next_ids(tx, last):

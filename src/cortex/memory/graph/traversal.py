@@ -103,7 +103,6 @@ def similar_names(tx: Tx, project_id: int | None, name: str, view: TimeView) -> 
 
 
 def facts_mentioning(tx: Tx, entity: int, view: TimeView, *, most: int) -> list[str]:
-    """Return the ids of the latest visible facts that mention an entity."""
     visible, bindings = _build_visible_sql(view)
     rows = tx.execute(
         "SELECT r.fact_id FROM mention AS m CROSS JOIN revision AS r ON r.id = m.revision_id"
@@ -229,7 +228,6 @@ def _find_shortest(neighbours: Callable[[int], Iterable[int]], start: int, end: 
 
 
 def _trace_back(parents: dict[int, int], node: int) -> list[int]:
-    """Return the path from `node` back to the start of the search."""
     path = [node]
     while parents[path[-1]] != path[-1]:
         path.append(parents[path[-1]])

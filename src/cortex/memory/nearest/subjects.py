@@ -62,7 +62,6 @@ def list_alternatives(word: str) -> list[str]:
 
 
 def name_rivals(one: frozenset[str], other: frozenset[str]) -> bool:
-    """Check whether two sets of words name different tools of the same group."""
     first, second = ({CHOICES[word] for word in words if word in CHOICES} for words in (one, other))
     shared = {subject for subject, _ in first} & {subject for subject, _ in second}
     return any(subject in shared for subject, _ in first ^ second)

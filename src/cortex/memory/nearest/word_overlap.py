@@ -67,7 +67,6 @@ def _has_same_opening(one: list[str], other: list[str]) -> bool:
 
 
 def _list_content_words(text: str) -> list[str]:
-    """Return the search terms of a text, without filler words."""
     terms, parts = full_text.list_terms(text[:COMPARED_CHARS])
     spaced = terms if text.isascii() else unspaced.others(terms)
     return [word for word in spaced if len(word) > 1 and word not in _FILLERS] + list(parts)

@@ -26,7 +26,6 @@ SCORE_MIN = 0.45
 def match_meaning(
     tx: Tx, near_prompt: VectorSearch, near_neutral: VectorSearch, filters: Filters, view: TimeView, score_min: float
 ) -> list[PromptMatch]:
-    """Return the facts that reach the threshold, nearest first."""
     numbers = projects.find_numbers(tx, filters.projects, filters.reach)
     narrow = vector_filter(filters, view, numbers)
     nearest = near_prompt(tx, PASSAGE, NEIGHBOURS, narrow) if numbers else []

@@ -125,7 +125,6 @@ class TermReader:
 
 
 def shorten_prompt(prompt: str, chars: int = PROMPT_CHARS_MAX) -> str:
-    """Shorten a prompt to `chars` characters by removing its middle."""
     return prompt if len(prompt) <= chars else f"{prompt[: chars // 2 - 1]}\n{prompt[-(chars // 2) :]}"
 
 

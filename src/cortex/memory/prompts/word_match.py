@@ -102,7 +102,6 @@ class WordMatcher:
         self._fact_count = 0
 
     def match_facts(self, score_min: float) -> list[PromptMatch]:
-        """Return the facts that reach `score_min`, best first."""
         candidates = self._find_candidates(f"NOT {_EPISODE}")
         matches = []
         for fact in candidates.facts:
@@ -148,7 +147,6 @@ class WordMatcher:
         return _score_passage(self._sentences, self._reader.read_fact(text), candidates.weights) - chances
 
     def _find_candidates(self, kind: str, limit: int = CANDIDATES_MAX) -> _Candidates:
-        """Return the facts of a kind that share the most terms with the prompt."""
         rows, size = self._rows, self._size
         if not any(rows.values()):
             return _Candidates([], {}, 0)
@@ -181,7 +179,6 @@ class WordMatcher:
 
 
 def match_words(tx: Tx, prompt: str, filters: Filters, view: TimeView) -> list[PromptMatch]:
-    """Return the facts that reach the default threshold, best first."""
     return WordMatcher(tx, prompt, filters, view).match_facts(SCORE_MIN)
 
 

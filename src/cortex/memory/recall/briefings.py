@@ -174,7 +174,6 @@ def ages_until(briefing: Briefing, now: str) -> str:
 
 
 def _fit_notes(notes: Sequence[str], budget: int) -> str:
-    """Format the notes one per line, truncated to the budget."""
     text = "".join(f"\n{flatten(note)}" for note in notes)
     if token_count.count(text) <= budget:
         return text

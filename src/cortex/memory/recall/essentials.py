@@ -70,7 +70,6 @@ def brief_essentials(
     notes: Sequence[str] = (),
     anchors: BriefingAnchors | None = None,
 ) -> Briefing:
-    """Build the briefing without a query."""
     filters = filters.without_false(view.known_at)
     candidates = select_essentials(tx, filters, view, max_tokens=max_tokens)
     facts = anchors.add_nearby(candidates.facts, candidates.apart) if anchors else candidates.facts
@@ -118,7 +117,6 @@ def essential_facts(
 
 
 def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
-    """Return the pinned facts, newest first."""
     if not (pinned := pins.list_pinned_rows(tx)):
         return []
     narrow, params = filters.condition()
@@ -133,7 +131,6 @@ def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
 
 
 def _find_verified(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:
-    """Return the newest verified facts."""
     if value(tx, f"{_VERIFIED_IDS} LIMIT 1") is None:
         return []
     narrow, params = structs.replace(filters, verdicts=filters.verdicts or ("verified",)).condition()
@@ -169,7 +166,6 @@ def _count_others(tx: Tx, filters: Filters, view: TimeView, read: Sequence[Fact]
 
 
 def _find_last_session(tx: Tx, filters: Filters, view: TimeView) -> Fact | None:
-    """Return the last session that changed something."""
     sessions = structs.replace(filters, types=(kept_sessions.TYPE,), vouched=True)
     latest = lookup.ranked_facts(
         tx, sessions, view, ranks={}, other=0, limit=RECALL_EPISODES_LOOKED, chars=limits.RECALL_FACT_CHARS

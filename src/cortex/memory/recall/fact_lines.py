@@ -67,7 +67,6 @@ def format_heading(defaults: LineDefaults = NO_DEFAULTS) -> str:
 
 
 def format_facts(facts: Sequence[Fact], now: datetime) -> list[str]:
-    """Return the heading, and a line with the full text of each fact."""
     defaults = find_defaults(facts, now)
     return [format_heading(defaults), *(format_line(fact, now, defaults) for fact in facts)]
 
@@ -118,7 +117,6 @@ def age(since: str, now: datetime) -> str:
 
 
 def age_changes_at(since: datetime, now: datetime) -> str:
-    """Return the next time at which the formatted age changes."""
     seconds = max(0, int((now - since).total_seconds()))
     size = next((size for _, size in _AGE_UNITS if seconds >= size), 1)
     return times.canonical(since + timedelta(seconds=(seconds // size + 1) * size))

@@ -60,7 +60,6 @@ def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) ->
 
 
 def subtract_days(view: TimeView, days: int) -> str:
-    """Return the time `days` before the view's point in time."""
     assert view.as_of is not None, "a briefing is for a point in time"
     try:
         return times.canonical(times.parse(view.as_of) - timedelta(days=days))

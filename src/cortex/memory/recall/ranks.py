@@ -13,7 +13,6 @@ IS_SECTION = "(instr(ifnull(r.key, ''), '#') > 0 AND instr(ifnull(r.source, ''),
 
 
 def find_document(fact: Fact) -> str | None:
-    """Return the name of the imported document that a fact is a section of, if any."""
     name, is_section, _ = (fact.key or "").partition("#")
     return name if is_section and "#" in (fact.source or "") else None
 

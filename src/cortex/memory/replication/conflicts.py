@@ -30,7 +30,6 @@ def find_retractions(entries: Sequence[MergeEntry], *, settling: bool = False) -
 
 
 def record_conflicts(tx: Tx, fact_id: str, entries: Sequence[MergeEntry]) -> None:
-    """Rewrite a fact's rows in `conflict_log`."""
     # Check first, because a multi-row DELETE makes FTS5 flush its buffer.
     if value(tx, "SELECT 1 FROM conflict_log WHERE fact_id = ?", (fact_id,)):
         tx.execute("DELETE FROM conflict_log WHERE fact_id = ?", (fact_id,))

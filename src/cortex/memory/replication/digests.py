@@ -26,7 +26,6 @@ def _read_states(tx: Tx) -> Iterator[tuple[int, str, bytes]]:
 
 
 def compute_digests(tx: Tx) -> list[str]:
-    """Return one digest for each of the 256 buckets."""
     buckets = [hashlib.blake2b(digest_size=16) for _ in range(BUCKETS)]
     for bucket, _, state in _read_states(tx):
         buckets[bucket].update(state)

@@ -74,7 +74,6 @@ def take_slice(
 
 
 def _split_chunks(checked: CheckedRange, start: int) -> Iterator[list[HashedLeaf]]:
-    """Yield the entries from index `start` on, in small chunks of complete batches."""
     chunk, chars = [], 0
     for entry in checked.entries[start - checked.sent.start :]:
         chunk.append(entry)

@@ -34,7 +34,6 @@ class MissingReasons:
         self._lock = threading.Lock()
 
     def next_ids(self, tx: Tx) -> list[str]:
-        """Return the event ids to request in the next message."""
         with self._lock:
             ids: list[str] = []
             while self._asked and len(ids) < RETRIED_AT_ONCE:
@@ -54,7 +53,6 @@ def _find_missing(tx: Tx, event_id: str) -> Any:
 
 
 def read_reasons(tx: Tx, event_ids: Iterable[str]) -> dict[str, WireReason]:
-    """Return the requested reasons that this database has."""
     query = "SELECT reason, lower(hex(salt)) FROM vote_reason WHERE event_id = ?"
     return {event_id: WireReason._make(row) for event_id in event_ids for row in tx.execute(query, (event_id,))}
 

@@ -77,7 +77,6 @@ def derive_revisions(entries: Sequence[MergeEntry]) -> dict[str, tuple[int, str 
 
 
 def derive_erased_at(entries: Sequence[MergeEntry]) -> str | None:
-    """Return the time of the fact's earliest erasure, or None."""
     return min((entry.ts for entry in entries if entry.kind == "erase"), default=None)
 
 

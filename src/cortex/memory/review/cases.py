@@ -34,10 +34,8 @@ class ReviewCase(NamedTuple):
 
     @property
     def id(self) -> str:
-        """The id of the review item."""
         return f"{self.kind}-{self.subject[-ENDING_DIGITS:]}-{self.check}"
 
 
 def make_case(kind: ReviewKind, row: FactRow, why: str, base: int = 0) -> ReviewCase:
-    """Create a case about a single fact."""
     return ReviewCase(kind, row.file, row.id, (row,), why, (row.salt, row.valid_until), base=base)

@@ -65,7 +65,6 @@ def read_marks(tx: Tx, kind: str, fact_ids: Iterable[str]) -> dict[str, dict[str
 
 
 def read_state(digest: object) -> int:
-    """Return the value encoded in a mark's digest."""
     return int.from_bytes(digest[_STATE]) if isinstance(digest, bytes) else 0
 
 

@@ -16,7 +16,6 @@ def read_all_decisions(tx: Tx) -> dict[str, FactDecisions]:
 
 
 def mark_for_export(fact: Fact, decisions: dict[str, FactDecisions]) -> Fact:
-    """Return the revision with its pin and review decisions added to `meta`."""
     fact = pins.mark_for_export(fact)
     decided = decisions.get(fact.id[-ENDING_DIGITS:]) if fact.retired_at is None else None
     if decided is None and REVIEW_EXPORT_KEY not in (fact.meta or ()):

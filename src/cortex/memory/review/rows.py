@@ -85,7 +85,6 @@ class FactRow(NamedTuple):
 
     @property
     def order(self) -> tuple[str, int]:
-        """The key that sorts facts from earlier to later."""
         return self.valid_from, self.row_id
 
     def has_tag(self, tag: str) -> bool:
@@ -120,7 +119,6 @@ class RowReader:
         return self._read(file, _BY_ROW, row_ids[:size]), None if last is None else str(last)
 
     def read_objected(self) -> list[FactRow]:
-        """Return the facts of any age that have votes against them."""
         rows: list[FactRow] = []
         for file, (tx, _) in enumerate(self.sources):
             fact_ids = [str(fact_id) for (fact_id,) in tx.execute(_OBJECTED)]
@@ -128,7 +126,6 @@ class RowReader:
         return rows
 
     def load(self, fact_ids: Iterable[str]) -> None:
-        """Load these facts, with one query per database."""
         missing = {fact_id for fact_id in fact_ids if fact_id not in self._rows}
         for file in range(len(self.sources)):
             if missing:
@@ -142,7 +139,6 @@ class RowReader:
         return self._rows[fact_id]
 
     def list_projects(self) -> set[str]:
-        """Return the projects of the facts that were read so far."""
         return {row.project for row in self._rows.values() if row}
 
     def list_members(self, file: int, group: str) -> list[str]:
@@ -157,13 +153,11 @@ class RowReader:
         return [row for one in self.list_members(file, group) if (row := self._rows[one]) and row.holds]
 
     def read_decided(self, file: int, fact_id: str) -> dict[str, TopicMark]:
-        """Return a database's decisions about a fact, by topic."""
         if (file, fact_id) not in self._decided:
             self._load_decided(file, [fact_id])
         return self._decided[file, fact_id]
 
     def is_reviewed(self, row: FactRow) -> bool:
-        """Check whether a person has reviewed the fact in its current state."""
         mark = self.read_decided(row.file, row.id).get(decisions.REVIEWED)
         return mark is not None and mark.state == decisions.stamp_revision(row.salt, row.valid_until)
 

@@ -52,7 +52,6 @@ class ReviewStep(NamedTuple):
 
 
 def write_step(tx: Tx, log: "LogAppender", step: ReviewStep, *, is_undone: bool = False) -> None:
-    """Record a step, or that it was undone."""
     state = 0 if is_undone else step.kind << _ARGUMENT_BITS | step.argument
     marks.write_subject(tx, log, dashed(UNDO_STEP + step.name), step.fact_id, step.project, state)
 
@@ -72,6 +71,5 @@ def read_steps(tx: Tx, reach: ProjectAccess, name: str = "", actor: str | None =
 
 
 def read_last_time_ms(tx: Tx) -> int:
-    """Return the time of the latest decision, or 0 if there is none."""
     last = value(tx, f"SELECT max(m.subject) FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}")
     return int(plain(last)[len(UNDO_STEP) :][:TIME_DIGITS], 16) if isinstance(last, str) else 0

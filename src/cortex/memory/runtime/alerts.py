@@ -38,7 +38,6 @@ class Alerts:
         self._ending = threading.Event()
 
     def report_findings(self, event: str, log: str, origin: str | None, codes: Iterable[str]) -> None:
-        """Report how often each finding code occurred in a log."""
         counts = Counter(codes)
         if not counts:
             return
@@ -61,7 +60,6 @@ class Alerts:
         self.stop()
 
     def stop(self) -> None:
-        """Stop sending alerts."""
         self._ending.set()
 
     def _queue(self, body: bytes) -> None:

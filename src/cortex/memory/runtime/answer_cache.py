@@ -99,7 +99,6 @@ class AnswerCache:
         self.shared = RedisCache(url, name, self.clear)
 
     def close(self) -> None:
-        """Close the connection to the shared cache."""
         if self.shared is not None:
             self.shared.close()
 
@@ -277,12 +276,10 @@ def _can_revalidate(result: CachedResult[Any], current: Versions, now: str) -> b
 
 
 def last_row(tx: Tx) -> int:
-    """Return the highest row id in `revision`."""
     return integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
 
 
 def _decode_result(encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
-    """Decode a result from the shared cache, or return None if it is malformed."""
     try:
         form = tuple[list[Any], str, str, int | None, kind]  # type: ignore[valid-type]
         versions, since, until, last, answer = msgspec.msgpack.decode(encoded, type=form)

@@ -78,7 +78,6 @@ def find_unit(day: datetime, unit: str, back: int = 0) -> Span:
 
 
 def go_back(moment: datetime, unit: str, count: int) -> datetime:
-    """Return the time `count` units earlier."""
     return moment - _LENGTHS[unit] * count if unit in _LENGTHS else _add_months(moment, -_MONTHS_IN[unit] * count)
 
 

@@ -59,7 +59,6 @@ class Turn(NamedTuple):
 
 
 def read_turns(tx: Tx, row_ids: Collection[int]) -> dict[int, Turn]:
-    """Return the revisions among `row_ids` that are dialogue turns."""
     rows: Any = tx.execute(
         f"SELECT r.id, project_id, thread, {_LABEL}, {SPEAKER}, length(content),"
         " substr(rtrim(content, char(10, 13, 32)), -1) IN ('?', '？'),"
@@ -113,7 +112,6 @@ def add_priors(tx: Tx, fused: list[Fused], turns: Mapping[int, Turn], speakers: 
 
 
 def find_named_people(speakers: Speakers) -> frozenset[str]:
-    """Return the speakers that the query names, except roles such as `user`."""
     return frozenset(name for name in speakers.named if classify_speaker(name) is None)
 
 

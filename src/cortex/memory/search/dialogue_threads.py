@@ -31,7 +31,6 @@ class Evidence:
     words: float
 
     def score_turn(self, row_id: int) -> float:
-        """Return the score of one turn, from 0 to 1."""
         return self._score([row_id], self.window_shares.get(row_id, 0.0))
 
     def score_thread(self, row_ids: list[int]) -> float:
@@ -47,7 +46,6 @@ class Evidence:
 
 
 def reorder_turns(fused: list[Fused], turns: Mapping[int, Turn], evidence: Evidence, speakers: Speakers) -> list[Fused]:
-    """Reorder the results that are turns with a role."""
     factors, people = ROLE_FACTORS[speakers.asked_role], find_named_people(speakers)
     threads: defaultdict[tuple[int, str], list[int]] = defaultdict(list)
     scores: dict[int, float] = {}

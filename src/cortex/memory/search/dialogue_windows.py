@@ -81,7 +81,6 @@ def _list_neighbours(tx: Tx, turn: tuple[Any, ...]) -> list[int]:
 
 
 def _find_neighbours(tx: Tx, turn: tuple[Any, ...], without: int | None) -> tuple[int | None, int | None]:
-    """Return the current turns immediately before and after this one."""
     project_id, thread, seq, rev = turn
     row_ids: list[int | None] = []
     for sign, order in (("<", "DESC"), (">", "ASC")):
@@ -95,7 +94,6 @@ def _find_neighbours(tx: Tx, turn: tuple[Any, ...], without: int | None) -> tupl
 
 
 def _update_window(tx: Tx, row_id: int, without: int | None = None) -> None:
-    """Update a turn's window to its current neighbours."""
     turn = _read_turn(tx, row_id)
     assert turn is not None, f"turn {row_id}"
     before, after = _find_neighbours(tx, turn, without)

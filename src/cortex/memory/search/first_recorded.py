@@ -17,7 +17,6 @@ FIRST_RECORDED = (
 
 
 def get_first_recorded(fact: Fact) -> str:
-    """Compute FIRST_RECORDED for a fact in Python."""
     origin = (fact.meta or {}).get("imported")
     stated = str(origin.get("recorded_at")) if isinstance(origin, dict) else ""
     return min(fact.recorded_at, max(_EARLIEST, stated)) if times.is_stored(stated) else fact.recorded_at

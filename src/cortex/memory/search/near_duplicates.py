@@ -81,7 +81,6 @@ def words(content: str) -> frozenset[str]:
 
 
 def fold_text(content: str) -> str:
-    """Normalise case and apostrophes for comparison."""
     return content.lower() if content.isascii() else content.lower().replace("’", "'")
 
 
@@ -105,7 +104,6 @@ def minhash_marks(content: str) -> tuple[int, ...]:
 
 
 def marks_of(distinct: frozenset[str]) -> tuple[int, ...]:
-    """Return the marks of a set of words."""
     hashes = sorted(set(map(zlib.crc32, " ".join(distinct).encode(errors="replace").split(b" ")))) if distinct else []
     if len(hashes) < _WORDS_MIN:
         return (_hash_pair(zlib.crc32(repr(hashes).encode()), len(hashes)),) if hashes else ()
@@ -118,7 +116,6 @@ def _hash_pair(one: int, other: int) -> int:
 
 
 def add(tx: Tx, revision_id: int, project_id: int, marks: tuple[int, ...]) -> None:
-    """Store the marks of a new revision in the table of recent marks."""
     _add(tx, "likeness_recent", revision_id, project_id, marks)
 
 
@@ -156,13 +153,11 @@ def add_missing_marks(tx: Tx, revision_ids: Sequence[int]) -> None:
 
 
 def remove(tx: Tx, revision_id: int) -> None:
-    """Delete the marks of a retired or deleted revision."""
     tx.execute("DELETE FROM likeness WHERE revision_id = ?", (revision_id,))
     tx.execute("DELETE FROM likeness_recent WHERE revision_id = ?", (revision_id,))
 
 
 def rebuild(tx: Tx) -> None:
-    """Rebuild all marks from the current revisions."""
     tx.execute("DELETE FROM likeness")
     tx.execute("DELETE FROM likeness_recent")
     rows = tx.execute("SELECT id, project_id, content FROM revision WHERE retired_at IS NULL ORDER BY id")

@@ -170,7 +170,6 @@ def _choose_targets(
 
 
 def add_lifts(fused: list[Fused], lifts: Mapping[int, float]) -> list[Fused]:
-    """Add the lifts to the scores, and sort the results again."""
     if not lifts:
         return fused
     scores = dict.fromkeys(lifts, 0.0) | {one.id: one.score for one in fused}
@@ -187,7 +186,6 @@ def weigh_across_files(phrase: TimePhrase, fact: Fact, fit: float) -> float:
 
 
 def names_time(phrase: TimePhrase, text: str) -> bool:
-    """Check whether a text spells out the time of a phrase."""
     spelled = ("(?-i:May)" if spelling == "may" else re.escape(spelling) for spelling in phrase.spellings)
     return re.search(rf"\b(?:{'|'.join(spelled)})s?\b", text, re.IGNORECASE) is not None
 

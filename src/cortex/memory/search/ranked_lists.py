@@ -46,7 +46,6 @@ class ListReader:
 
 
 def scores(near: list[VectorHit]) -> Ranked:
-    """Convert vector hits to (row id, cosine) pairs."""
     return [(one.revision_id, one.cosine) for one in near]
 
 

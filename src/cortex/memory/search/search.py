@@ -201,7 +201,6 @@ def _run_search(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: Time
 
 
 def find_passage(tx: Tx, wanted: SearchQuery, fact: Fact) -> str:
-    """Return the part of a long fact that matches the query."""
     row_id = integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
     anywhere = VectorFilter(sql="1", bindings={}, projects=None, believed=False)
     near = wanted.near(tx, PASSAGE, 1, anywhere, among=[row_id]) if wanted.near else []
@@ -216,7 +215,6 @@ def depth_of(wanted: SearchQuery, *, windows: bool) -> int:
 
 
 def has_turns(tx: Tx, numbers: tuple[int, ...] | None) -> bool:
-    """Check whether these projects contain dialogue turns."""
     if numbers is None:
         return tx.execute("SELECT 1 FROM turn_window LIMIT 1").fetchone() is not None
     sql = "SELECT 1 FROM revision WHERE project_id = ? AND thread IS NOT NULL AND retired_at IS NULL LIMIT 1"
@@ -319,7 +317,6 @@ def _floor_to_hour(now: str) -> datetime:
 
 
 def recency_until(now: str) -> str:
-    """Return the time at which the recency boost next changes."""
     return times.canonical(_floor_to_hour(now) + timedelta(hours=1))
 
 
@@ -360,5 +357,4 @@ def _make_hit(result: Fused, fact: Fact, snippet: Snippet, positions: Sequence[L
 
 
 def explain(positions: Sequence[ListPosition]) -> list[Explanation]:
-    """Convert a result's list positions to explanations."""
     return [Explanation(list=p.list, rank=p.rank, score=round(p.score, 6)) for p in positions]

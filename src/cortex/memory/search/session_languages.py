@@ -59,7 +59,6 @@ _AMBIGUOUS = frozenset({"commit", "commits", "session", "sessions", "sitzung", "
 
 
 def asks_what_was_done(query: str) -> bool:
-    """Check whether a query may ask what was done."""
     text = query[:QUESTION_CHARS_MAX].lower()
     return not _DONE.isdisjoint(_split_words(text)) or bool(_DONE_UNSPACED.search(text) or _DONE_PHRASE.search(text))
 

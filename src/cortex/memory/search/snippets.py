@@ -106,7 +106,6 @@ class Matcher:
         return re.compile(f"(?=({'|'.join(map(re.escape, wanted))}))", re.IGNORECASE)
 
     def _tokenize(self, text: str) -> list[tuple[int, int, str]]:
-        """Return the byte range and stem of each word."""
         tokens: Any = self._tokenizer(
             text.encode(errors="replace"), apsw.FTS5_TOKENIZE_DOCUMENT, None, include_colocated=False
         )
@@ -114,7 +113,6 @@ class Matcher:
 
 
 def _merge_spans(spans: list[tuple[int, int]]) -> list[tuple[int, int]]:
-    """Merge spans that overlap or touch."""
     joined: list[tuple[int, int]] = []
     for start, end in spans:
         if joined and start <= joined[-1][1]:
@@ -125,7 +123,6 @@ def _merge_spans(spans: list[tuple[int, int]]) -> list[tuple[int, int]]:
 
 
 def beginning(content: str, start: int = 0) -> Snippet:
-    """Return a snippet without highlights that begins at `start`."""
     return _cut(content, start, [])
 
 

@@ -62,7 +62,6 @@ class TimePhrase(NamedTuple):
     is_past: bool
 
     def covers(self, stored: str) -> bool:
-        """Check whether a stored time is inside the period."""
         return self.since <= stored < self.until
 
 

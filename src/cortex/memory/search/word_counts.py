@@ -71,7 +71,6 @@ class WordCounter:
         ]
 
     def read_lengths(self, rows: Collection[int]) -> dict[int, int]:
-        """Return the number of tokens in each of these rows."""
         sizes: Any = self._tx.execute(
             "SELECT group_concat(hex(d.sz)) FROM json_each(?) AS j"
             f" LEFT JOIN {self._index.table}_docsize AS d ON d.id = j.value",

@@ -61,7 +61,6 @@ class VectorFinder:
         self._bindings = {"model": model, "projects": json.dumps(list(projects))}
 
     def find(self, texts: Sequence[ComparedText]) -> list[Near]:
-        """Return the rows and cosines of the sessions and facts nearest to each text."""
         facts, outcomes = ([text for text in texts if text.is_outcome == wanted] for wanted in (False, True))
         near = dict(zip(facts, self._find_facts(facts), strict=True)) if facts else {}
         if outcomes:  # a session is compared only with lessons and other sessions

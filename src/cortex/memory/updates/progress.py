@@ -74,7 +74,6 @@ def has_stray_rows(tx: Tx, task: int) -> bool:
 
 
 def delete_stray_rows(tx: Tx) -> None:
-    """Delete the queued rows that have no current revision."""
     tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND {_IS_STRAY}")
 
 
@@ -169,7 +168,6 @@ def list_latest_uncrossed(shared: Tx, private: Tx) -> tuple[list[int], list[int]
 
 
 def store_marks(tx: Tx, marks: dict[str, Any]) -> None:
-    """Store the progress marks of a Crossing."""
     for name, mark in marks.items():
         _write(tx, name, mark)
 

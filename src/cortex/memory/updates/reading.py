@@ -95,7 +95,6 @@ def latest_wording_only(filters: Filters, view: TimeView) -> tuple[str, dict[str
 
 
 def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, Wordings]:
-    """Return the wordings of each fact, by its id."""
     repeated = _find_repeated(sources, (fact.id for fact in facts))
     graph = _Graph(sources, view, [fact for fact in facts if fact.id in repeated])
     groups = {fact.id: (fact.id in repeated and graph.list_wordings(fact.id)) or [fact] for fact in facts}
@@ -136,7 +135,6 @@ def find_later(
 
 
 def date_order(fact: Fact) -> tuple[str, str]:
-    """Return the key that sorts facts by their own date, then by recording time."""
     return fact.valid_from, fact.recorded_at
 
 

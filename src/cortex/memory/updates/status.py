@@ -88,7 +88,6 @@ def may_fade(text: str, kind: str, key: str | None, thread: str | None) -> bool:
 
 
 def is_status(text: str, kind: str, key: str | None, thread: str | None) -> bool:
-    """Check whether a fact is definitely a status report."""
     if not may_fade(text, kind, key, thread):
         return False
     plain = _normalize(text)

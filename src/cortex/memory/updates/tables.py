@@ -46,7 +46,6 @@ def add_revision(tx: Tx, row_id: int) -> None:
 
 
 def add_revisions_after(tx: Tx, last_id: int) -> None:
-    """Mark and queue the first revisions of the new facts after the row `last_id`."""
     count = mark_status(tx, last_id, integer(tx, "SELECT max(id) FROM revision"))
     tx.execute(f"{_QUEUE} r.id > ?", (BACKLOG if count >= BULK_FACTS else FRESH, last_id))
 

@@ -110,12 +110,10 @@ class ComparedText:
 
 
 def read_texts(tx: Tx, file: int, row_ids: Iterable[int]) -> dict[int, ComparedText]:
-    """Read the linkable revisions among `row_ids`, by row id."""
     return {row[0]: ComparedText(file, row) for row in tx.execute(_READ, (json.dumps(list(row_ids)),))}
 
 
 def attach_vectors(tx: Tx, texts: Iterable[ComparedText], model: str) -> None:
-    """Load the `codes` of texts that belong to this database."""
     by_row = {text.row_id: text for text in texts}
     for sql, are_outcomes in ((_VECTORS, False), (OUTCOME_VECTORS, True)):
         if wanted := [row_id for row_id, text in by_row.items() if text.is_outcome == are_outcomes]:

@@ -73,7 +73,6 @@ class Wording:
 
     @cached_property
     def is_foreign(self) -> bool:
-        """True if the text is not in English."""
         return is_foreign(self.text)
 
     @cached_property
@@ -89,7 +88,6 @@ class Wording:
 
     @cached_property
     def tools(self) -> frozenset[str]:
-        """The tools named in the text that have well-known competitors."""
         return frozenset(subjects.CHOICES.keys() & self.words)
 
     @cached_property
@@ -128,7 +126,6 @@ class Wording:
 
     @cached_property
     def parsed(self) -> ParsedStatement | None:
-        """The text as parsed for the audit's comparison."""
         return parse_statement(self.text)
 
 
@@ -153,7 +150,6 @@ def measure_likeness(one: Wording, other: Wording) -> float:
 
 
 def name_rival_tools(one: Wording, other: Wording) -> bool:
-    """Check whether two texts name different tools for the same job."""
     return bool(one.tools and other.tools) and subjects.name_rivals(one.tools, other.tools)
 
 
