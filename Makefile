@@ -1,4 +1,4 @@
-# `make test` writes only to this checkout, the user's caches and a temporary folder. docs/testing.md describes each target.
+# `make test` writes only to this checkout, the user's caches and a temporary folder. CONTRIBUTING.md describes each target.
 .PHONY: test test-system check audit soak format methods lists environment model large-models browser redis etcd clients
 
 PYTHON ?= $(shell for p in python3 python3.13 python3.12 python3.11; do \
@@ -28,10 +28,11 @@ check: environment
 	$(BIN)/lint-imports
 	$(BIN)/deptry src
 	$(BIN)/bandit -q -r src -c pyproject.toml
-	$(BIN)/codespell src tests docs scripts README.md CHANGELOG.md ARCHITECTURE.md
+	$(BIN)/codespell src tests docs scripts README.md CHANGELOG.md ARCHITECTURE.md CONTRIBUTING.md SECURITY.md
 	$(BIN)/python scripts/generate_methods.py --check
 	$(BIN)/python scripts/generate_lists.py --check
 	$(BIN)/python scripts/generate_commands.py --check
+	$(BIN)/python scripts/generate_reference.py --check
 	$(BIN)/python -m pytest -q -p no:randomly tests/test_tidy.py
 
 # Check the dependencies for known vulnerabilities. This queries PyPI, so it needs network access.
@@ -55,6 +56,7 @@ methods: environment
 lists: environment
 	$(BIN)/python scripts/generate_lists.py
 	$(BIN)/python scripts/generate_commands.py
+	$(BIN)/python scripts/generate_reference.py
 
 model: environment
 	@$(call pull_model,english,91 MB)

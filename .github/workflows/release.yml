@@ -1,5 +1,5 @@
 # A tag such as v1.2.3 builds, tests, signs and publishes. Started by hand, it only builds and tests.
-# docs/releasing.md lists what the repository needs.
+# CONTRIBUTING.md lists what the repository needs.
 name: Release
 
 on:

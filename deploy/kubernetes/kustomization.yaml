@@ -11,7 +11,7 @@ resources:
   - disruption-budget.yaml
   - network-policy.yaml
 configMapGenerator:
-  # Set any variable from docs/settings.md. A change restarts the pods one by one.
+  # Set any variable from docs/reference/settings.md. A change restarts the pods one by one.
   - name: cortex-settings
     literals:
       - CORTEX_CLUSTER_PEERS=cortex-0.cortex-members,cortex-1.cortex-members,cortex-2.cortex-members

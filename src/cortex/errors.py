@@ -1,38 +1,7 @@
-"""Every error Cortex raises on purpose, as one small tree.
+"""The errors that Cortex raises.
 
-    CortexError
-    ├── Invalid          the request is wrong; says what was found and what is accepted
-    │   ├── ParseError        source code or a syntax pattern that cannot be parsed within the limits
-    │   └── Sensitive         a secret, or personal data where that is refused
-    ├── Unauthenticated  no valid credentials
-    │   └── BadSignature      a signature that does not fit what it signs
-    ├── Forbidden        valid credentials, not allowed
-    │   ├── KeyNotValid       a key that is unknown, of another agent, revoked or rotated
-    │   ├── OutOfScope        a path outside the tree, or outside what a session may touch
-    │   └── Locked            the admin key needs its passphrase
-    ├── NotFound         nothing there, or nothing the caller may see
-    │   └── Forgotten         the fact was erased
-    ├── Conflict         the state does not fit the request
-    │   ├── RevisionConflict  `if_revision` is not the current revision
-    │   ├── Retracted         the fact is not believed any more
-    │   ├── IdConflict        an id that stands for something else already
-    │   ├── KeyReused         an Idempotency-Key that stands for another request
-    │   ├── WrongLog          a ballot or event for another log
-    │   ├── VersionConflict   a file is not at the expected version
-    │   ├── LockConflict      another agent holds the lock
-    │   ├── MergeFailed       two changes cannot be merged
-    │   ├── SyncConflict      files on disk changed since they were read
-    │   ├── SessionExpired    the session's time is over
-    │   └── ClockAhead        a time further ahead than a sound clock could be
-    ├── TooLarge         over a limit; names the limit
-    ├── RateLimited      too many requests
-    ├── Corrupt          the file does not hold what it should
-    ├── Internal         a fault of ours
-    └── Unavailable      could not be done now: locked, full, read-only, newer schema
-        └── TimedOut          a deadline passed
-
-Each class has a stable `kind` (what programs test), a message that says what was found, and a `hint` that says what to
-do. Faces map kinds to exit codes, HTTP statuses and MCP results in one table each.
+Each class has a stable `kind` for programs to test. Each interface maps kinds to its exit codes, HTTP statuses or MCP
+results in one table. The docstrings are published in docs/reference/errors.md: run `make lists` after editing them.
 """
 
 from collections.abc import Mapping
@@ -42,9 +11,9 @@ T = TypeVar("T")
 
 
 class CortexError(Exception):
-    """The root. `message` says what was found, `hint` what to do about it (may be empty).
+    """The base class. `message` describes the problem, and the optional `hint` says what to do.
 
-    `retry_after_ms` is a guess at when trying again may help; None when waiting does not help.
+    `retry_after_ms` estimates when a retry may succeed. It is None if waiting does not help.
     """
 
     kind: ClassVar[str] = "internal"
@@ -60,157 +29,186 @@ class CortexError(Exception):
 
 
 class Invalid(CortexError):
+    """The request or one of its values is not valid."""
+
     kind = "invalid"
 
 
 class ParseError(Invalid):
+    """Source code or a syntax pattern cannot be parsed within the size and time limits."""
+
     kind = "parse_error"
 
 
 class Sensitive(Invalid):
+    """The text contains a secret, or it contains personal data and `store.personal` is set to `refuse`."""
+
     kind = "sensitive"
 
 
 class Unauthenticated(CortexError):
+    """The credentials are missing or not valid."""
+
     kind = "unauthenticated"
 
 
 class BadSignature(Unauthenticated):
+    """A signature does not match the signed data."""
+
     kind = "bad_signature"
 
 
 class Forbidden(CortexError):
+    """The caller is not allowed to do this."""
+
     kind = "forbidden"
 
 
 class KeyNotValid(Forbidden):
+    """The signing key is unknown, revoked or rotated, or it belongs to another agent."""
+
     kind = "key_not_valid"
 
 
 class Locked(Forbidden):
+    """The admin key is encrypted and needs its passphrase."""
+
     kind = "locked"
 
 
 class NotFound(CortexError):
+    """The item does not exist, or the caller is not allowed to see it."""
+
     kind = "not_found"
 
 
 class Forgotten(NotFound):
+    """The fact was erased."""
+
     kind = "forgotten"
 
 
 class Conflict(CortexError):
+    """The request conflicts with the current state."""
+
     kind = "conflict"
 
 
 class RevisionConflict(Conflict):
+    """The fact's current revision differs from `if_revision`."""
+
     kind = "revision_conflict"
 
 
 class Retracted(Conflict):
+    """The fact was retracted."""
+
     kind = "retracted"
 
 
 class IdConflict(Conflict):
+    """The id is already used for something else."""
+
     kind = "id_conflict"
 
 
 class KeyReused(Conflict):
+    """The `Idempotency-Key` was already used for a different request."""
+
     kind = "key_reused"
 
 
 class WrongLog(Conflict):
+    """The ballot or event was signed for a different log."""
+
     kind = "wrong_log"
 
 
 class ClockAhead(Conflict):
+    """A timestamp is too far in the future, so a clock is probably wrong."""
+
     kind = "clock_ahead"
 
 
 class TooLarge(CortexError):
+    """The request exceeds a limit. The message names the limit."""
+
     kind = "too_large"
 
 
 class RateLimited(CortexError):
+    """The caller sent too many requests."""
+
     kind = "rate_limited"
 
 
 class Corrupt(CortexError):
+    """The database or another file is damaged."""
+
     kind = "corrupt"
 
 
 class Internal(CortexError):
+    """Cortex failed because of a bug."""
+
     kind = "internal"
 
 
 class Unavailable(CortexError):
+    """The operation cannot run now. For example, the database is locked, read-only or from a newer version."""
+
     kind = "unavailable"
 
 
 class OutOfScope(Forbidden):
+    """The path is outside the tree, or outside the paths that the work session may access."""
+
     kind = "out_of_scope"
 
 
 class VersionConflict(Conflict):
+    """The file is not at the expected version."""
+
     kind = "version_conflict"
 
 
 class LockConflict(Conflict):
+    """Another agent holds the lock."""
+
     kind = "lock_conflict"
 
 
 class MergeFailed(Conflict):
+    """The changes conflict and cannot be merged."""
+
     kind = "merge_conflict"
 
 
 class SyncConflict(Conflict):
+    """Files on disk changed after Cortex read them."""
+
     kind = "sync_conflict"
 
 
 class SessionExpired(Conflict):
+    """The work session has expired."""
+
     kind = "session_expired"
 
 
 class TimedOut(Unavailable):
+    """The operation did not finish before its deadline."""
+
     kind = "timeout"
 
 
 BY_KIND: dict[str, type[CortexError]] = {
     error.kind: error
-    for error in (
-        Invalid,
-        ParseError,
-        Sensitive,
-        Unauthenticated,
-        BadSignature,
-        Forbidden,
-        KeyNotValid,
-        Locked,
-        NotFound,
-        Forgotten,
-        Conflict,
-        RevisionConflict,
-        Retracted,
-        IdConflict,
-        KeyReused,
-        WrongLog,
-        ClockAhead,
-        TooLarge,
-        RateLimited,
-        Corrupt,
-        Internal,
-        Unavailable,
-        OutOfScope,
-        VersionConflict,
-        LockConflict,
-        MergeFailed,
-        SyncConflict,
-        SessionExpired,
-        TimedOut,
-    )
+    for error in [*globals().values()]
+    if isinstance(error, type) and issubclass(error, CortexError) and error is not CortexError
 }
 
 
 def by_kind(table: Mapping[str, T], error: type[CortexError]) -> T:
-    """What a face's table has for an error: by its own kind, else by the kind that it refines."""
+    """Return the table's entry for the error's kind, or else for the kind of its nearest base class."""
     return next(table[part.kind] for part in error.__mro__ if issubclass(part, CortexError) and part.kind in table)

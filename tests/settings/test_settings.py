@@ -1,6 +1,7 @@
 """Settings: who wins, what is refused, and what cloned code may not do."""
 
 import os
+import re
 import sys
 from pathlib import Path
 
@@ -14,8 +15,6 @@ from cortex.base import limits
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.settings import SETTINGS, Settings, project_detection
 from cortex.settings.settings import REPOSITORY_SETTINGS_BYTES_MAX, SETTINGS_FILE_BYTES_MAX
-
-DOCS = Path(__file__).parents[2] / "docs" / "settings.md"
 
 
 @pytest.fixture
@@ -814,17 +813,5 @@ def test_any_file_gives_settings_or_an_error_that_names_it(tmp_path_factory: pyt
     assert said.startswith(str(folder))
 
 
-def test_every_setting_is_documented() -> None:
-    rows = [line for line in DOCS.read_text(encoding="utf-8").splitlines() if line.startswith("| `")]
-
-    for setting, row in zip(SETTINGS, rows, strict=True):
-        cells = [cell.strip() for cell in row.strip("|").split("|")]
-        assert cells[0].startswith(f"`{setting.key}`")
-        assert [f"`{setting.environment}`", setting.kind.accepts] == cells[1:3]
-        assert cells[4].startswith("yes" if setting.scope == "repository" else "no")
-        if isinstance(setting.default, int):
-            assert str(setting.default) == cells[3]
-
-
-def test_no_setting_is_described_in_more_than_a_line() -> None:
-    assert [] == [setting.name for setting in SETTINGS if not 0 < len(setting.about) <= 60]
+def test_every_setting_is_described_in_sentences() -> None:
+    assert [] == [setting.name for setting in SETTINGS if not re.fullmatch(r"[A-Z].{,120}\.", setting.about)]

@@ -1,20 +1,101 @@
-"""Bounds that are promised to callers or shared by modules, and how they relate.
+"""Limits that callers can rely on, or that several modules share.
 
-A bound with one reader stands at the top of that module. Nothing grows without one.
+A limit that only one module uses is defined in that module. The `#:` comments are the headings and descriptions of
+docs/reference/limits.md: run `make lists` after editing them. Sizes are in bytes of UTF-8.
 """
 
-# Text that callers give, in bytes of UTF-8 unless the name says otherwise.
-CONTENT_BYTES_MAX = 1 << 20
-QUERY_BYTES_MAX = 1 << 20
-QUERY_TERMS_MAX = 64
-META_BYTES_MAX = 64 << 10
-META_DEPTH_MAX = 32
-NAME_CHARS_MAX = 128
-KEY_CHARS_MAX = 512
-SOURCE_CHARS_MAX = 2048
-TYPE_CHARS_MAX = 64
-TAG_CHARS_MAX = 128
-TAGS_MAX = 64
+# Defaults of settings.
+BATCH_OPS_MAX = 100
+BUSY_TIMEOUT_MS = 30_000
+READERS_MAX = 4
+CHECKPOINT_LEAVES = 1_000
+ENDPOINT_TIMEOUT_MS = 10_000
+ANSWERS_MAX = 10_000
+SERVE_PORT = 8484
+
+#: Facts
+CONTENT_BYTES_MAX = 1 << 20  #: Size of a fact's text.
+META_BYTES_MAX = 64 << 10  #: Size of a fact's metadata.
+META_DEPTH_MAX = 32  #: Nesting depth of a fact's metadata.
+NAME_CHARS_MAX = 128  #: Length of a project name.
+KEY_CHARS_MAX = 512  #: Length of a fact key or a thread name.
+SOURCE_CHARS_MAX = 2048  #: Length of a fact's source.
+TYPE_CHARS_MAX = 64  #: Length of a fact's type.
+TAG_CHARS_MAX = 128  #: Length of a tag.
+TAGS_MAX = 64  #: Tags on one fact.
+AGENT_CHARS_MAX = 64  #: Length of an agent name.
+ENTITY_NAME_CHARS_MAX = 200  #: Length of an entity name.
+BATCH_FACTS_MAX = 1_000  #: Facts in one batch.
+BATCH_BYTES_MAX = 16 << 20  #: Size of one batch.
+ID_PREFIX_CHARS_MIN = 4  #: Minimum length of a short id.
+CONTRADICTS_MAX = 5  #: Contradicting facts that are reported for one fact.
+LIKENESS_CHARS = 4_000  #: Length of the text that is compared to find near duplicates.
+
+#: Search and recall
+QUERY_BYTES_MAX = 1 << 20  #: Size of a query.
+QUERY_TERMS_MAX = 64  #: Words of a query that full-text search uses.
+TOP_K_MAX = 200  #: Results of one search.
+TOP_K_DEFAULT = 10  #: Default number of search results.
+CONTEXT_MAX = 10  #: Neighboring turns of a thread that are shown with a search result.
+SNIPPET_CHARS = 240  #: Length of a search result's snippet.
+PAGE_MAX = 1_000  #: Items on one page of a list.
+PAGE_DEFAULT = 50  #: Default number of items on a page.
+PAGE_BYTES_MAX = 16 << 20  #: Size at which a page ends early.
+GRAPH_DEPTH_MAX = 3  #: Depth of an entity graph.
+GRAPH_EVIDENCE_MAX = 3  #: Facts that are shown as evidence for one relation.
+RECALL_TOKENS_MIN = 64  #: Smallest token budget of a briefing.
+RECALL_TOKENS_MAX = 100_000  #: Largest token budget of a briefing.
+RECALL_FACTS_MAX = 200  #: Facts in one briefing.
+RECALL_FACT_CHARS = 16_000  #: Length of one fact's text that a briefing considers.
+ANSWER_BYTES_MAX = 64 << 10  #: Size of one result in the query cache.
+
+#: Embeddings
+DIMENSION_MIN = 8  #: Minimum dimensions of an embedding.
+DIMENSION_MAX = 4096  #: Maximum dimensions of an embedding.
+LOCAL_TOKENS_MAX = 256  #: Tokens of a text that the local model reads.
+MODEL_PULL_SECONDS = 900  #: Default time limit for downloading a model.
+MODEL_PULL_SECONDS_MAX = 3_600  #: Largest time limit for downloading a model.
+
+#: Hooks and MCP
+HOOK_SECONDS = 2  #: Time that a hook may delay its client.
+HOOK_RECALL_TOKENS = 1_500  #: Tokens in the briefing at the start of an agent session.
+PROMPT_TOKENS_MAX = 300  #: Tokens that a hook adds to a prompt.
+# Leaves room for a full batch with many JSON escapes.
+MCP_LINE_BYTES_MAX = 2 * BATCH_BYTES_MAX  #: Size of one MCP message.
+MCP_CALLS_MAX = 200  #: Concurrent calls in one MCP session.
+
+#: Import
+IMPORT_FILES_MAX = 1_000  #: Paths named in one import request.
+IMPORT_FILE_BYTES_MAX = 4 << 30  #: Size of an imported file, and of all uploads in one request.
+IMPORT_LINE_BYTES_MAX = 8 << 20  #: Size of one line in a JSON Lines or CSV file.
+# The parser needs up to a kilobyte of memory for every line, however short.
+IMPORT_MARKDOWN_BYTES_MAX = 4 << 20  #: Size of a Markdown file.
+IMPORT_SKIPS_SHOWN = 20  #: Skipped records of each kind that an import report lists.
+
+#: Ledgers and votes
+FINDINGS_PER_CODE_MAX = 20  #: Findings of each code that a verification lists. The rest are counted.
+BUNDLE_LINE_BYTES_MAX = 64 << 10  #: Size of one ledger entry.
+NOTE_SIGNATURES_MAX = 64  #: Signatures on one checkpoint.
+TRUST_FILE_BYTES_MAX = 256 << 10  #: Size of a trust file.
+WITNESS_BODY_BYTES_MAX = 160 << 10  #: Size of a request to a witness.
+VOTES_BATCH_MAX = 1_000  #: Votes in one batch.
+REASON_BYTES_MAX = 4 << 10  #: Size of a vote's reason.
+KEY_PROJECTS_MAX = 16  #: Project patterns that an agent's signing key can be restricted to.
+CLOCK_JUMP_DAYS = 30  #: Gap between vote ledger entries above which the admin must confirm the clock.
+PASSPHRASE_CHARS_MAX = 1_024  #: Length of a passphrase.
+RECEIPTS_MAX = 1_000_000  #: Vote receipts that are read from one file.
+
+#: Server
+HTTP_BODY_BYTES_MAX = 2 * BATCH_BYTES_MAX  #: Size of a JSON request body.
+HTTP_HEADERS_MAX = 100  #: Headers in one request.
+HTTP_CLIENT_SECONDS = 20  #: Time that a client may stall while it sends a request or reads a response.
+HTTP_STOP_SECONDS = 10  #: Time for running requests to finish when the server stops.
+QUEUE_OPS_MAX = 100 * BATCH_OPS_MAX  #: Writes that can wait for the database.
+READ_QUEUE_MAX = 1_000  #: Reads that can wait for the database.
+CLIENT_ANSWER_BYTES_MAX = 64 << 20  #: Size of a JSON response that Cortex accepts from a server.
+SESSION_SECONDS = 12 * 3_600  #: Time until a dashboard sign-in expires.
+
+# The remaining limits are internal.
 SEQ_MAX = (1 << 53) - 1
 # What is looked through for secrets while others wait: a few milliseconds at worst.
 SCREENED_AT_ONCE_BYTES = 8 << 10
@@ -22,22 +103,10 @@ SCREENED_AT_ONCE_BYTES = 8 << 10
 CLEAN_NAMES_MAX = 256
 
 # Requests.
-BATCH_FACTS_MAX = 1_000
-BATCH_BYTES_MAX = 16 << 20
-PAGE_MAX = 1_000
-PAGE_DEFAULT = 50
-PAGE_BYTES_MAX = 16 << 20
-TOP_K_MAX = 200
-TOP_K_DEFAULT = 10
-CONTEXT_MAX = 10
-SNIPPET_CHARS = 240
 SNIPPET_TEXT_CHARS_MAX = 4_000
-ID_PREFIX_CHARS_MIN = 4
 CURSOR_CHARS_MAX = 512
 
 # Finding by meaning.
-DIMENSION_MIN = 8
-DIMENSION_MAX = 4096
 LIST_DEPTH = 100
 # How many more of the nearest are kept with an answer, for when some of them go.
 LIST_SPARE = 20
@@ -45,109 +114,60 @@ EMBED_BATCH = 32
 # A search stops counting the facts that wait for their vectors here.
 PENDING_COUNTED_MAX = 5_000
 
-# The local model: what it reads of a text, and how long getting it may take.
-LOCAL_TOKENS_MAX = 256
-MODEL_PULL_SECONDS = 900
-MODEL_PULL_SECONDS_MAX = 3_600
-
 # For how long what may be down is left alone after several failures in a row.
 BREAKER_PAUSE_SECONDS = 5.0
 
 # An embedder behind HTTP.
-ENDPOINT_TIMEOUT_MS = 10_000
 ENDPOINT_URL_CHARS_MAX = 2_048
-ANSWERS_MAX = 10_000
-ANSWER_BYTES_MAX = 64 << 10
 # A kept answer is looked at again where no more facts than this were added since.
 ADDITIONS_MAX = 100
 EXTRACT_BATCH = 100
 EMBEDDER_PAUSE_SECONDS_MAX = 60
 
-# Near duplicates and contradictions: how much of a text is compared, how many others are looked at and named.
-LIKENESS_CHARS = 4_000
+# How many other facts are compared to find near duplicates.
 LIKENESS_BUCKET = 32
 LIKENESS_CANDIDATES = 12
-CONTRADICTS_MAX = 5
 
 # The graph of entities. Those so many places apart in a fact are mentioned together.
-ENTITY_NAME_CHARS_MAX = 200
 LINK_PLACES = 8
-GRAPH_DEPTH_MAX = 3
-GRAPH_EVIDENCE_MAX = 3
-
-# Recall, in tokens as `token_count.count` counts them.
-RECALL_TOKENS_MIN = 64
-RECALL_TOKENS_MAX = 100_000
-PROMPT_TOKENS_MAX = 300
-RECALL_FACTS_MAX = 200
-RECALL_FACT_CHARS = 16_000
-
-# Hooks of the programs in which agents work: how long one may hold its host up, and what it tells its model.
-HOOK_SECONDS = 2
-HOOK_RECALL_TOKENS = 1_500
-
-# The database: one transaction takes what is queued, up to these.
-BATCH_OPS_MAX = 100
-QUEUE_OPS_MAX = 100 * BATCH_OPS_MAX
-BUSY_TIMEOUT_MS = 30_000
-READERS_MAX = 4
-READ_QUEUE_MAX = 1_000
 
 # Among how many events of a restore those are looked for that it undid.
 RESTORE_EVENTS_MAX = 100_000
 
 # Import and export.
 IMPORT_BATCH_FACTS = 200
-IMPORT_FILES_MAX = 1_000
-IMPORT_FILE_BYTES_MAX = 4 << 30
-IMPORT_LINE_BYTES_MAX = 8 << 20
-IMPORT_SKIPS_SHOWN = 20
-# Markdown becomes up to a kilobyte of tokens for every line, however short.
-IMPORT_MARKDOWN_BYTES_MAX = 4 << 20
 # What is told of an earlier Cortex's file.
 IMPORT_OLD_SKIPS_MAX = 1_000
 
 # The ledger.
-CHECKPOINT_LEAVES = 1_000
 VERIFY_CHUNK_LEAVES = 1 << 11
 TEXT_CHUNK_LEAVES = 1 << 10
 VERIFY_INLINE_LEAVES = 5_000
-FINDINGS_PER_CODE_MAX = 20
 # How much a finding tells of an error that nobody foresaw.
 FINDING_SAID_CHARS = 200
 LEDGER_BATCH_MAX = 10_000
 NODE_LEVEL_MIN = 8
-BUNDLE_LINE_BYTES_MAX = 64 << 10
 # Room for 16 post-quantum signatures of 5 kB in base64, which C2SP signed-note requires.
 NOTE_BYTES_MAX = 128 << 10
-NOTE_SIGNATURES_MAX = 64
 PROOF_HASHES_MAX = 53
 TIMESTAMP_ROOTS_BYTES_MAX = 1 << 20
 # What is remembered of the logs of a database, in the person's folder.
 REMEMBERED_FILE_BYTES_MAX = 16 << 20
 
-# Witnesses: trust files, and what a witness is told and answers.
-TRUST_FILE_BYTES_MAX = 256 << 10
+# Witnesses.
 WITNESS_SAID_CHARS = 200
-WITNESS_BODY_BYTES_MAX = 160 << 10
 WITNESS_PROOF_LINES_MAX = 63
 
 # How much a verification that nobody waits for stands back.
 WATCH_NICENESS = 10
 
-# Votes. Roots are over complete batches of votes; a log may jump by so much without its admin.
+# Votes. Roots are over complete batches of votes.
 VOTE_BATCH_LEAVES = 1_000
-VOTES_BATCH_MAX = 1_000
-REASON_BYTES_MAX = 4 << 10
 EVENT_TEXT_CHARS_MAX = 256
-KEY_PROJECTS_MAX = 16
-CLOCK_JUMP_DAYS = 30
 
 # Keys of agents and the receipts that they keep. A receipt's line holds its leaf twice (as ballot and as text), a
 # promise and a proof.
-PASSPHRASE_CHARS_MAX = 1_024
 RECEIPT_LINE_BYTES_MAX = 1 << 20
-RECEIPTS_MAX = 1_000_000
 # How much of a file of receipts is held at a time while it is compared with the log.
 RECEIPTS_PART = 1 << 10
 
@@ -156,38 +176,23 @@ CLOCK_STEP_SECONDS = 600
 
 # Each place that is changed takes a pass through the file, which may have come with cloned code.
 HOST_PLACES_MAX = 50
-# Names of agents.
-AGENT_CHARS_MAX = 64
 
-# The MCP server. A line holds a batch of facts even where JSON escapes much of it.
-MCP_LINE_BYTES_MAX = 2 * BATCH_BYTES_MAX
-MCP_CALLS_MAX = 200
+# The MCP server.
 MCP_DRAIN_MS = 1_000
 MCP_EXIT_MS = 1_800
 
-# A node: where it listens, and what one client may take of it.
-SERVE_PORT = 8484
+# The HTTP server.
 HOSTS_MAX = 64
-HTTP_BODY_BYTES_MAX = 2 * BATCH_BYTES_MAX
 HTTP_BLOCK_BYTES = 256 << 10
-HTTP_HEADERS_MAX = 100
-# For how long a client may owe a request's head, the next part of a body, or to take an answer; and how much a part is.
-HTTP_CLIENT_SECONDS = 20
+# A client must send this much of a body every HTTP_CLIENT_SECONDS.
 HTTP_PACE_BYTES = 64 << 10
-HTTP_STOP_SECONDS = 10
 HTTP_BACKLOG = 1_024
-
-# A client of a node.
-CLIENT_ANSWER_BYTES_MAX = 64 << 20
 
 # SQLite's cache for each connection.
 PAGES_KIB = 16_000
 
 # API keys.
 KEY_USED_SECONDS = 60
-
-# The dashboard: for how long somebody stays signed in.
-SESSION_SECONDS = 12 * 3_600
 
 # The benchmark. The bytes are what the disk must have free for each fact.
 BENCH_FACTS_MAX = 1_000_000

@@ -148,81 +148,88 @@ def histogram(name: str, about: str, *labels: str, bounds: tuple[float, ...]) ->
 # Labels hold what we declare: routes as templates, kinds, codes. Never what a caller sent.
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
 
-BUILD = gauge("cortex_build_info", "Always 1; its labels say what runs.", "version", "python", "sqlite")
-REQUESTS = counter("cortex_requests_total", "Requests that were answered.", "route", "method", "status")
+BUILD = gauge("cortex_build_info", "Always 1. The labels give the versions in use.", "version", "python", "sqlite")
+REQUESTS = counter("cortex_requests_total", "Completed HTTP requests.", "route", "method", "status")
 REQUEST_SECONDS = histogram(
-    "cortex_request_duration_seconds", "From a request to the end of its answer.", "route", "method", bounds=_SECONDS
+    "cortex_request_duration_seconds",
+    "Time until a response is complete.",
+    "route",
+    "method",
+    bounds=_SECONDS,
 )
-ERRORS = counter("cortex_errors_total", "Requests that were answered with an error, by its kind.", "kind")
+ERRORS = counter("cortex_errors_total", "Requests that failed, by error kind.", "kind")
 OPERATIONS = counter(
-    "cortex_operations_total", "Operations that were run, by where they came in; the result is ok or a kind of error.",
+    "cortex_operations_total", "Operations run. `face` is the interface, and `result` is ok or an error kind.",
     "operation", "face", "result",
 )  # fmt: skip
-IN_FLIGHT = gauge("cortex_requests_in_flight", "Requests being answered now.")
-CONNECTIONS = gauge("cortex_connections", "Connections that are open.")
-MCP_CONVERSATIONS = gauge("cortex_mcp_conversations", "Sessions, streams and WebSockets of MCP that are open.")
-CONNECTIONS_LIMIT = gauge("cortex_connections_limit", "How many may be, by the setting serve.connections.")
+IN_FLIGHT = gauge("cortex_requests_in_flight", "Requests in progress.")
+CONNECTIONS = gauge("cortex_connections", "Open connections.")
+MCP_CONVERSATIONS = gauge("cortex_mcp_conversations", "Open MCP sessions, streams and WebSockets.")
+CONNECTIONS_LIMIT = gauge("cortex_connections_limit", "Maximum number of connections (serve.connections).")
 CACHE_LOOKUPS = counter(
-    "cortex_cache_lookups_total", "Answers looked for in a cache, by its level; the result is hit or miss.",
+    "cortex_cache_lookups_total", "Query cache lookups. `result` is hit or miss.",
     "level", "result",
 )  # fmt: skip
 
-SHARED_FAILURES = counter("cortex_shared_cache_failures_total", "Times that Redis failed, or did not answer in time.")
+SHARED_FAILURES = counter("cortex_shared_cache_failures_total", "Redis requests that failed or timed out.")
 
-WRITES_WAITING = gauge("cortex_writes_waiting", "Operations that wait for the writer.")
-READS_WAITING = gauge("cortex_reads_waiting", "Reads that wait for a connection.")
+WRITES_WAITING = gauge("cortex_writes_waiting", "Operations waiting for the database writer.")
+READS_WAITING = gauge("cortex_reads_waiting", "Reads waiting for a database connection.")
 COMMIT_OPERATIONS = histogram(
-    "cortex_commit_operations", "How many operations one commit took.", bounds=(1, 2, 5, 10, 20, 50, 100, 200, 500)
+    "cortex_commit_operations", "Number of operations in each commit.", bounds=(1, 2, 5, 10, 20, 50, 100, 200, 500)
 )
 COMMIT_SECONDS = histogram(
-    "cortex_commit_duration_seconds", "From taking the write lock to the end of the commit.", bounds=_SECONDS
+    "cortex_commit_duration_seconds", "Time from taking the write lock to the end of the commit.", bounds=_SECONDS
 )
 FILE_BYTES = gauge("cortex_file_bytes", "Size of the database and of its write-ahead log.", "file")
-LEDGER_ENTRIES = gauge("cortex_ledger_entries", "Entries of a log.", "log")
+LEDGER_ENTRIES = gauge("cortex_ledger_entries", "Entries in each log. `log` is transactions (facts) or votes.", "log")
 
-EMBEDDING_PENDING = gauge("cortex_embedding_pending", "Facts that are to be embedded still.")
-EMBEDDING_SECONDS = histogram(
-    "cortex_embedding_duration_seconds", "What the embedder took for some texts at once.", bounds=_SECONDS
-)
+EMBEDDING_PENDING = gauge("cortex_embedding_pending", "Facts waiting to be embedded.")
+EMBEDDING_SECONDS = histogram("cortex_embedding_duration_seconds", "Time to embed one batch of texts.", bounds=_SECONDS)
 
 VERIFICATION_RUNS = counter(
-    "cortex_verification_runs_total", "Verifications of a log that were run, by their result.", "log", "result"
+    "cortex_verification_runs_total", "Verification runs. `result` is valid, tampered or unchecked.", "log", "result"
 )
 VERIFICATION_FINDINGS = counter(
-    "cortex_verification_findings_total", "What verifications and witnesses told of, by its code.", "log", "code"
+    "cortex_verification_findings_total", "Findings of verifications and witnesses, by code.", "log", "code"
 )
 LAST_VERIFICATION = gauge(
-    "cortex_last_verification_timestamp_seconds", "When a log was last verified, in seconds since 1970.", "log"
+    "cortex_last_verification_timestamp_seconds", "Unix time of each log's last verification, by any process.", "log"
 )
 
-LAST_BACKUP = gauge("cortex_last_backup_timestamp_seconds", "When a backup to a folder or bucket last succeeded.")
-BACKUP_FAILED = gauge("cortex_backup_failed", "1 if the last backup to a folder or bucket failed, else 0.")
+LAST_BACKUP = gauge("cortex_last_backup_timestamp_seconds", "Unix time of the last backup to a folder or bucket.")
+BACKUP_FAILED = gauge("cortex_backup_failed", "1 if the last backup to a folder or bucket failed, otherwise 0.")
 
-CONSENSUS_AVAILABLE = gauge("cortex_consensus_available", "1 while this member can order votes, else 0.")
-CONSENSUS_HALTED = gauge("cortex_consensus_halted", "1 if ordering has stopped until an operator acts.")
-CONSENSUS_CLOCK_OK = gauge("cortex_consensus_clock_ok", "1 while a majority of members agrees with this one's clock.")
+CONSENSUS_AVAILABLE = gauge("cortex_consensus_available", "1 if this member can order votes, otherwise 0.")
+CONSENSUS_HALTED = gauge("cortex_consensus_halted", "1 if vote ordering has stopped and needs an operator.")
+CONSENSUS_CLOCK_OK = gauge("cortex_consensus_clock_ok", "1 if a majority of members agree with this member's clock.")
 CONSENSUS_APPLIED = gauge("cortex_consensus_applied_batches", "Batches from etcd that this member has applied.")
 CONSENSUS_LAG = gauge("cortex_consensus_lag_batches", "Batches in etcd that this member has not applied yet.")
 CONSENSUS_COMMANDS = counter(
-    "cortex_consensus_commands_total", "Commands proposed here; the result is ok, refused or unavailable.", "result"
+    "cortex_consensus_commands_total",
+    "Changes proposed here. `result` is ok, refused or unavailable.",
+    "result",
 )
 CONSENSUS_SECONDS = histogram(
-    "cortex_consensus_duration_seconds", "From proposing a command to its answer.", bounds=_SECONDS
+    "cortex_consensus_duration_seconds", "Time from proposing a change to its result.", bounds=_SECONDS
 )
 CONSENSUS_SNAPSHOTS = counter("cortex_consensus_snapshots_total", "Snapshots that this member installed to catch up.")
 
 CLUSTER_MEMBERS = gauge("cortex_cluster_members", "Members of the cluster.")
-CLUSTER_REACHABLE = gauge("cortex_cluster_members_reachable", "Members that answer this one, itself included.")
-CLUSTER_HAS_LEADER = gauge("cortex_cluster_has_leader", "1 while etcd has a leader and orders this member's votes.")
-CLUSTER_VOTE_LAG = gauge("cortex_cluster_vote_lag", "Entries of the votes log that this member lacks.")
-CLUSTER_FACT_LAG = gauge("cortex_cluster_fact_lag", "Entries of the facts' ledgers that this member lacks.")
+CLUSTER_REACHABLE = gauge("cortex_cluster_members_reachable", "Reachable members, including this one.")
+CLUSTER_HAS_LEADER = gauge("cortex_cluster_has_leader", "1 if etcd has a leader and orders this member's votes.")
+CLUSTER_VOTE_LAG = gauge("cortex_cluster_vote_lag", "Vote ledger entries that this member has not received yet.")
+CLUSTER_FACT_LAG = gauge("cortex_cluster_fact_lag", "Fact ledger entries that this member has not received yet.")
 CLUSTER_CERTIFICATE_SECONDS = gauge("cortex_cluster_certificate_expiry_seconds", "Time until the certificates expire.")
-ETCD_RESTARTS = counter("cortex_etcd_restarts_total", "Times that the supervised etcd exited and was started again.")
+ETCD_RESTARTS = counter("cortex_etcd_restarts_total", "Restarts of the etcd process that Cortex supervises.")
 
 SYNC_ROUNDS = counter(
-    "cortex_sync_rounds_total", "Rounds with a peer; the result is ok or a kind of error.", "peer", "result"
+    "cortex_sync_rounds_total",
+    "Sync rounds with each peer. `result` is ok or an error kind.",
+    "peer",
+    "result",
 )
-SYNC_SECONDS = histogram("cortex_sync_round_duration_seconds", "How long a round with a peer took.", bounds=_SECONDS)
-SYNC_ENTRIES = counter("cortex_sync_entries_total", "Ledger entries sent to peers and received from them.", "direction")
-SYNC_BYTES = counter("cortex_sync_bytes_total", "Bytes on the wire in the rounds that this node began.", "direction")
-LAST_SYNC = gauge("cortex_last_sync_timestamp_seconds", "When a round with a peer last succeeded.", "peer")
+SYNC_SECONDS = histogram("cortex_sync_round_duration_seconds", "Duration of a sync round.", bounds=_SECONDS)
+SYNC_ENTRIES = counter("cortex_sync_entries_total", "Ledger entries sent and received.", "direction")
+SYNC_BYTES = counter("cortex_sync_bytes_total", "Bytes in sync rounds that this server started.", "direction")
+LAST_SYNC = gauge("cortex_last_sync_timestamp_seconds", "Unix time of the last successful sync with each peer.", "peer")

@@ -1,1 +1,1 @@
-"""The command line: generated from the operations, with a few commands of its own (see docs/cli.md)."""
+"""The command line: a command for each operation, and some commands of its own."""

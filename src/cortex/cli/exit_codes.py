@@ -9,12 +9,13 @@ from cortex.cli import terminal
 from cortex.cli.usage import MARK
 from cortex.errors import CortexError, by_kind
 
-DONE = 0
-REFUSED = 1
-USAGE = 2
-UNAVAILABLE = 3
-INTERRUPTED = 130
-BROKEN_PIPE = 141
+# The `#:` comments are published in docs/reference/errors.md.
+DONE = 0  #: The command succeeded. A search without results also counts as a success.
+REFUSED = 1  #: The request was refused, a check failed, or only part of the work was done.
+USAGE = 2  #: The command line or one of its values is not valid.
+UNAVAILABLE = 3  #: Cortex could not run the command or complete a check.
+INTERRUPTED = 130  #: The command was interrupted with Ctrl-C. A change that had already started is completed.
+BROKEN_PIPE = 141  #: The program that read the output closed the pipe early, as `head` does.
 
 # By kind of error; a finer kind that is not listed goes by the kind that it refines.
 EXIT_CODES = {

@@ -60,9 +60,12 @@ class OperationCommand(CommandLine):
         }
         return super().parse_args(ctx, mark_dash_values(args, takes_value))
 
+    def describe_arguments(self) -> list[tuple[str, str]]:
+        """Return the name and description of each positional argument."""
+        return [(place.shown, self._about_place(place)) for place in self.usage.positionals]
+
     def format_places(self, formatter: click.HelpFormatter) -> None:
-        records = [(place.shown, self._about_place(place)) for place in self.usage.positionals]
-        if records:
+        if records := self.describe_arguments():
             with formatter.section("Arguments"):
                 formatter.write_dl(records)
 

@@ -43,7 +43,7 @@ class Cortex(Methods):
     `agent` (the name written on changes) likewise.
     `progress` is told of long work as (done, total, label), from any thread; total 0 means unknown. `embedder` turns
     texts into vectors instead of the one that the settings choose (docs/model.md). `options` are other settings by name
-    (docs/settings.md), such as `batch_size=10`.
+    (docs/reference/settings.md), such as `batch_size=10`.
     """
 
     def __init__(

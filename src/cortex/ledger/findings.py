@@ -12,38 +12,46 @@ from nacl.exceptions import CryptoError
 from cortex.base import limits
 from cortex.errors import CortexError, Unavailable
 
-# Every code, with what it says. docs/ledger.md and docs/votes.md explain each.
+# The dashboard and docs/reference/findings.md show these descriptions. Run `make lists` after editing them.
 CODES = {
-    "SCHEMA": "a table, index, view or trigger is not what Cortex made, or an index does not say what its table says",
-    "GAP": "an entry is missing, or a batch is torn",
-    "LEAF_FORM": "an entry is of a version or a kind that is not allowed at its place",
-    "LEAF_HASH": "an entry's columns no longer give its hash",
-    "CHAIN_LINK": "an entry does not name the hash of the one before",
-    "TIME_ORDER": "an entry is older than the one before",
-    "ORIGIN": "the first entry does not name the log's origin and key",
-    "TREE_STATE": "the state row differs from what the entries give",
-    "TREE_NODE": "a stored node of the tree differs from what the entries give",
+    "SCHEMA": "a table, index, view or trigger was changed, or an index does not match its table",
+    "GAP": "an entry is missing, or a batch is incomplete",
+    "LEAF_FORM": "an entry is malformed, or its version or kind is not allowed at its position",
+    "LEAF_HASH": "an entry's contents do not match its hash",
+    "CHAIN_LINK": "an entry does not contain the hash of the previous entry",
+    "TIME_ORDER": "an entry is older than the previous one, or the vote ledger has an unconfirmed jump in time",
+    "ORIGIN": "the first entry does not name the log's origin and signing key",
+    "TREE_STATE": "the stored state of the Merkle tree does not match the entries",
+    "TREE_NODE": "a stored node of the Merkle tree does not match the entries",
     "CHECKPOINT_SEQ": "a checkpoint is missing or out of order",
-    "CHECKPOINT_SIG": "a checkpoint is not signed by the log's key, or says other than its row",
-    "TRUNCATED": "a signed checkpoint covers more entries than there are",
-    "HISTORY_REWRITTEN": "the entries do not give the root that was signed or remembered",
-    "SPLIT_VIEW": "two signed checkpoints of one size have different roots",
-    "ROLLBACK": "the log is shorter than it was when it was last verified, or gone",
-    "FACT_CHANGED": "a fact is not what its entry recorded",
-    "FACT_MISSING": "a fact that was recorded is gone without having been erased",
+    "CHECKPOINT_SIG": "a checkpoint is not signed by the log's key, or does not match its database row",
+    "TRUNCATED": "a signed checkpoint covers more entries than the log contains",
+    "HISTORY_REWRITTEN": "the entries do not produce the root hash that was signed or verified earlier",
+    "SPLIT_VIEW": "two signed checkpoints of the same size have different root hashes",
+    "ROLLBACK": "the log is missing, or is shorter than an earlier verification or a witness saw it",
+    "FACT_CHANGED": "a fact differs from the version that was recorded or voted on",
+    "FACT_MISSING": "a recorded fact is missing, although it was never erased",
     "KEY_RECORD": "a record of which API key made a change was added, changed or removed",
-    "WEIGHT_MIRROR": "vote_weight, which is for people, is not weight_e6 in units",
-    "WEIGHT_POLICY": "a vote's weight is not what the rules give at its place",
-    "STATE_POLICY": "a tally, agent or key is not what the votes come to",
-    "BATCH_ROOT": "the root over a batch of votes is missing, or is not that of its votes",
+    "WEIGHT_MIRROR": "the display column vote_weight does not match the recorded weight, weight_e6",
+    "WEIGHT_POLICY": "a vote's weight does not follow the rules that applied when it was cast",
+    "STATE_POLICY": "a stored tally, agent or signing key does not match the entries of the vote ledger",
+    "BATCH_ROOT": "the root hash of a batch of votes is missing, unexpected or wrong",
     "AGENT_SIG": "a ballot is not signed by the key that it names",
     "EVENT_SIG": "an event other than a vote is not signed by the keys that it names",
-    "KEY_NOT_VALID": "a key signed that may not at this place: unknown, of another agent, rotated, revoked",
-    "EVENT_TWICE": "the id of an event stands in the log more than once",
-    "REASON_CHANGED": "the reason of a vote is not what its entry recorded, or is held without one",
-    "RECEIPT_MISSING": "the log does not hold what an agent has a receipt for",
-    "PROMISE_BROKEN": "the log does not hold an entry at the place that it promised",
-    "UNFINISHED": "a verification ended without saying what it found",
+    "KEY_NOT_VALID": "an entry was signed with a key that was unknown, rotated, revoked or another agent's",
+    "EVENT_TWICE": "the same event id appears in the log more than once",
+    "REASON_CHANGED": "a vote's reason differs from the recorded one, has no entry, or should have been erased",
+    "RECEIPT_MISSING": "an agent has a receipt for an entry that is missing from the log",
+    "PROMISE_BROKEN": "an entry is not at the position that its receipt promised",
+    "UNFINISHED": "a scheduled verification ended without a result",
+}
+
+# Codes that the offline verifier or an alert can report in addition.
+EXTERNAL_CODES = {
+    "REFUSED": "offline verifier: the export includes its own trust file, or content that cannot be checked",
+    "PROOF": "offline verifier: a proof is malformed or does not lead to its checkpoint",
+    "UNSIGNED": "offline verifier: some entries are not covered by a trusted checkpoint",
+    "UNCHECKED": "alerts and the verification history: receipts or a witness could not be read",
 }
 
 # What a pass raises over content that none of its checks foresaw, and what says something of the machine alone.

@@ -25,7 +25,7 @@ class ShownSetting(Struct, frozen=True, kw_only=True):
 
 
 class ShownSettings(Struct, frozen=True, kw_only=True):
-    """All settings, in the order of docs/settings.md."""
+    """All settings, in the order of docs/reference/settings.md."""
 
     settings: list[ShownSetting]
 
