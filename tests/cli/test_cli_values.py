@@ -69,9 +69,9 @@ class Everything(Request[Echo], frozen=True, kw_only=True):
     order="local",
     method="everything",
     cli=(
-        Cli("everything [PROJECT] CONTENT", group="Memory", rename={"words": "word"}, stdin="content"),
-        Cli("many WORD...", group="Memory", rename={"words": "word"}),
-        Cli("cast CONTENT VOTE [COUNT]", group="Memory"),
+        Cli("everything [PROJECT] CONTENT", rename={"words": "word"}, stdin="content"),
+        Cli("many WORD...", rename={"words": "word"}),
+        Cli("cast CONTENT VOTE [COUNT]"),
     ),
 )
 async def everything(ctx: Context, request: Everything) -> Echo:

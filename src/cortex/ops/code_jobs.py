@@ -19,7 +19,6 @@ from cortex.ops.operation import Cli, Operation, operation
 R = TypeVar("R", bound=Struct)
 T = TypeVar("T")
 
-HELP_GROUP = "Code"
 WAITING_JOBS_MAX = 32
 
 # Not the event loop's own threads: jobs that wait for a long index would leave none to the memory's operations.
@@ -47,7 +46,7 @@ def declare(
         "effect": "write" if job.writes else "read",
         "order": "home",
         "method": name.replace(".", "_"),
-        "cli": (Cli(cli, HELP_GROUP),) if isinstance(cli, str) else cli,
+        "cli": (Cli(cli),) if isinstance(cli, str) else cli,
         "http": (http,) if isinstance(http, str) else http,
         "file": "beside",
         "confined": True,

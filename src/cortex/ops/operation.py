@@ -54,13 +54,11 @@ def json_pattern(pattern: str) -> str:
 class Cli:
     """A command line: `usage` is its words and its positional fields, `[OPTIONAL]` ones in brackets.
 
-    `rename` gives fields another option name, `stdin` names the field that `-` reads from standard input, `group` is
-    the heading in the help. Values of positional fields may begin with a dash; `also` names those that may be an option
-    too.
+    `rename` gives fields another option name, and `stdin` names the field that `-` reads from standard input. Values of
+    positional fields may begin with a dash; `also` names those that may be an option too.
     """
 
     usage: str
-    group: str
     rename: Mapping[str, str] = field(default_factory=dict)
     stdin: str | None = None
     also: tuple[str, ...] = ()

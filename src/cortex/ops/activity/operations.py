@@ -19,7 +19,7 @@ from cortex.ops.operation import Cli, Operation, operation
     effect="read",
     order="local",
     method="activity",
-    cli=(Cli("activity [SESSION]", group="Every day"),),
+    cli=(Cli("activity [SESSION]"),),
     http=("GET /v1/activity",),
     confined=True,
 )

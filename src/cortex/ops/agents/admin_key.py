@@ -19,8 +19,6 @@ from cortex.votes.keys.admin_key import AdminKeyFile
 from cortex.votes.keys.keyring import sign, signer
 from cortex.votes.log import Log
 
-_GROUP = "Trust"
-
 
 class AdminStatus(Struct, frozen=True, kw_only=True):
     """The admin key of the votes log, and the file that holds its private half here."""
@@ -47,7 +45,7 @@ class ShowAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="show_admin",
-    cli=(Cli("admin show", group=_GROUP),),
+    cli=(Cli("admin show"),),
     http=("GET /v1/vote-ledger/admin",),
     scope="admin",
 )
@@ -90,7 +88,7 @@ class LockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="lock_admin",
-    cli=(Cli("admin lock", group=_GROUP),),
+    cli=(Cli("admin lock"),),
     scope="admin",
 )
 async def lock(ctx: Context, request: LockAdmin) -> AdminStatus:
@@ -111,7 +109,7 @@ class UnlockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="unlock_admin",
-    cli=(Cli("admin unlock", group=_GROUP),),
+    cli=(Cli("admin unlock"),),
     scope="admin",
 )
 async def unlock(ctx: Context, request: UnlockAdmin) -> AdminStatus:
@@ -155,7 +153,7 @@ class RotateAdmin(Request[AdminChange], frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="rotate_admin",
-    cli=(Cli("admin rotate", group=_GROUP),),
+    cli=(Cli("admin rotate"),),
     scope="admin",
 )
 async def rotate(ctx: Context, request: RotateAdmin) -> AdminChange:

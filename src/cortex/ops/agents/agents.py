@@ -12,7 +12,7 @@ from cortex.errors import Conflict, Invalid, NotFound
 from cortex.memory.project_access import ProjectAccess
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.agents import key_creation, key_rotation, registration_notes, trust_level
-from cortex.ops.agents.trust_level import GROUP, AgentChange, Globs, Level, Name, ShownKey, keys_of
+from cortex.ops.agents.trust_level import AgentChange, Globs, Level, Name, ShownKey, keys_of
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Tool, operation
@@ -49,7 +49,7 @@ class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
     effect="write",
     order="consensus",
     method="add_agent",
-    cli=(Cli("agent add NAME", group=GROUP),),
+    cli=(Cli("agent add NAME"),),
     http=("POST /v1/agents",),
     scope="admin",
 )
@@ -161,7 +161,7 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="list_agents",
-    cli=(Cli("agent list", group=GROUP),),
+    cli=(Cli("agent list"),),
     mcp=Tool("trust", title="List the agents that vote"),
     http=("GET /v1/agents",),
     confined=True,
@@ -253,7 +253,7 @@ class ShowAgent(Request[AgentView], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="show_agent",
-    cli=(Cli("agent show NAME", group=GROUP),),
+    cli=(Cli("agent show NAME"),),
     mcp=Tool("trust", title="Show one agent and its keys"),
     http=("GET /v1/agents/{name}",),
 )

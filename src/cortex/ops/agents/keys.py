@@ -12,7 +12,6 @@ from cortex.ops import fields
 from cortex.ops.agents import derived_keys, key_creation, key_rotation
 from cortex.ops.agents.trust_level import (
     ALL,
-    GROUP,
     AgentChange,
     Globs,
     Name,
@@ -54,7 +53,7 @@ class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="add_agent_key",
-    cli=(Cli("agent key NAME", group=GROUP),),
+    cli=(Cli("agent key NAME"),),
     http=("POST /v1/agents/{name}/keys",),
     scope="admin",
 )
@@ -136,7 +135,7 @@ class RotateAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="rotate_agent_key",
-    cli=(Cli("agent rotate NAME", group=GROUP),),
+    cli=(Cli("agent rotate NAME"),),
     http=("POST /v1/agents/{name}/rotate",),
     scope="admin",
 )

@@ -25,7 +25,6 @@ from cortex.votes.events import AgentRegistered, Custody, KeyChanged, Signed, Tr
 from cortex.votes.keys.keyring import sign
 from cortex.votes.log import Log
 
-GROUP = "Trust"
 ALL = ["*"]
 
 Name = Annotated[str, fields.pattern(fields.AGENT, fields.AGENT_FORM, "Name of the agent.")]
@@ -195,7 +194,7 @@ class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="trust_agent",
-    cli=(Cli("agent trust NAME LEVEL", group=GROUP),),
+    cli=(Cli("agent trust NAME LEVEL"),),
     http=("POST /v1/agents/{name}/trust",),
     scope="admin",
 )
@@ -231,7 +230,7 @@ class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="revoke_agent",
-    cli=(Cli("agent revoke NAME", group=GROUP),),
+    cli=(Cli("agent revoke NAME"),),
     http=("POST /v1/agents/{name}/revoke",),
     scope="admin",
 )

@@ -45,7 +45,7 @@ class CheckCluster(Request[ClusterCheck], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="check_cluster",
-    cli=(Cli("cluster check", group="Cluster"),),
+    cli=(Cli("cluster check"),),
     http=("GET /v1/cluster/check",),
     slow=True,
 )

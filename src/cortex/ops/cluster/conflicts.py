@@ -69,7 +69,7 @@ class ListConflicts(Request[ConflictList], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="cluster_conflicts",
-    cli=(Cli("cluster conflicts", group="Cluster"),),
+    cli=(Cli("cluster conflicts"),),
     http=("GET /v1/cluster/conflicts",),
     confined=True,
 )
@@ -222,7 +222,7 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
     file="needed",
     method="settle_conflict",
     positional=("id",),
-    cli=(Cli("cluster settle ID", group="Cluster"),),
+    cli=(Cli("cluster settle ID"),),
     http=("POST /v1/cluster/conflicts/{id}/settle",),
     confined=True,
     example={"id": "4f3a9c2e", "keep": "other"},

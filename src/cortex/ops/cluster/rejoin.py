@@ -36,7 +36,7 @@ class RejoinCluster(Request[Rejoined], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="rejoin_cluster",
-    cli=(Cli("cluster rejoin", group="Cluster"),),
+    cli=(Cli("cluster rejoin"),),
     http=("POST /v1/cluster/rejoin",),
     scope="admin",
     slow=True,

@@ -26,7 +26,7 @@ class ListClusterNodes(Request[ClusterNodes], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="cluster_status",
-    cli=(Cli("cluster status", group="Cluster"),),
+    cli=(Cli("cluster status"),),
     http=("GET /v1/cluster/status",),
 )
 async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus:
@@ -43,7 +43,7 @@ async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus
     effect="read",
     order="local",
     method="cluster_nodes",
-    cli=(Cli("cluster nodes", group="Cluster"),),
+    cli=(Cli("cluster nodes"),),
     http=("GET /v1/cluster/nodes",),
 )
 async def list_nodes(ctx: Context, request: ListClusterNodes) -> ClusterNodes:

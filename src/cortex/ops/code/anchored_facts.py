@@ -29,7 +29,7 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.time_view import TimeView, effective_now
 from cortex.memory.updates import reading
 from cortex.ops import fields
-from cortex.ops.code_jobs import HELP_GROUP, run_job
+from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.facts.anchoring import UnitAddress
 from cortex.ops.operation import Cli, Output, Request, Tool, operation
@@ -137,7 +137,7 @@ def _format_anchored(found: AnchoredFacts) -> Iterator[str]:
     effect="read",
     order="home",
     method="code_facts",
-    cli=(Cli("code facts [AT]", HELP_GROUP, rename={"states": "state"}),),
+    cli=(Cli("code facts [AT]", rename={"states": "state"}),),
     mcp=Tool("all", "List the facts about code"),
     http=("GET /v1/code/facts",),
     confined=True,

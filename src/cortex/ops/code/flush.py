@@ -9,7 +9,7 @@ from cortex.code.commands.model import WorkspaceCommands
 from cortex.code.flush import jobs
 from cortex.code.locks.jobs import ListLocks, ReleaseLock, TakeLock
 from cortex.ops.code import flush_output as output
-from cortex.ops.code_jobs import HELP_GROUP, declare, run_job
+from cortex.ops.code_jobs import declare, run_job
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Tool
 
@@ -25,7 +25,7 @@ OPERATIONS = (
     declare(
         "flush.preview",
         jobs.PreviewFlush,
-        cli=(Cli("flush preview [TREE]", HELP_GROUP, also=("tree",)),),
+        cli=(Cli("flush preview [TREE]", also=("tree",)),),
         http="GET /v1/flush/preview",
         mcp=Tool("all", "Preview a flush"),
         output=Output(output.format_flush),
@@ -33,7 +33,7 @@ OPERATIONS = (
     declare(
         "flush.run",
         jobs.RunFlush,
-        cli=(Cli("flush run [TREE]", HELP_GROUP, rename={"checks": "check"}, also=("tree",)),),
+        cli=(Cli("flush run [TREE]", rename={"checks": "check"}, also=("tree",)),),
         http="POST /v1/flush",
         mcp=Tool("all", "Flush a tree", destructive=True, idempotent=True),
         output=Output(output.format_flush),
@@ -42,7 +42,7 @@ OPERATIONS = (
     declare(
         "flush.resolve",
         jobs.ResolveFlush,
-        cli=(Cli("flush resolve [TREE] [PATH]", HELP_GROUP, also=("tree", "path")),),
+        cli=(Cli("flush resolve [TREE] [PATH]", also=("tree", "path")),),
         http="POST /v1/flush/resolve",
         mcp=Tool("all", "Resolve conflicts of a flush"),
         output=Output(output.format_resolved),
@@ -53,7 +53,7 @@ OPERATIONS = (
         declare(
             "command.set",
             jobs.SetCommand,
-            cli=(Cli("command set NAME COMMAND", HELP_GROUP, rename={"timeout_seconds": "timeout"}),),
+            cli=(Cli("command set NAME COMMAND", rename={"timeout_seconds": "timeout"}),),
             http="POST /v1/commands",
             output=Output(output.format_commands),
             example={"name": "test", "command": "pytest -q"},
@@ -97,7 +97,7 @@ OPERATIONS = (
     declare(
         "lock.take",
         TakeLock,
-        cli=(Cli("lock take TARGET", HELP_GROUP, rename={"ttl_seconds": "ttl", "wait_seconds": "wait"}),),
+        cli=(Cli("lock take TARGET", rename={"ttl_seconds": "ttl", "wait_seconds": "wait"}),),
         http="POST /v1/locks",
         mcp=Tool("all", "Take or renew a lock"),
         output=Output(output.format_taken),

@@ -20,7 +20,7 @@ from cortex.code.worker.embedding import quantize_vector
 from cortex.errors import CortexError
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.code.embedding import embed_later, embed_now, find_space, get_embedder
-from cortex.ops.code_jobs import HELP_GROUP, run_job
+from cortex.ops.code_jobs import run_job
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Tool, operation
 
@@ -34,7 +34,7 @@ _search_operation = partial(
 @_search_operation(
     "code.search",
     method="code_search",
-    cli=(Cli("code search QUERY", HELP_GROUP),),
+    cli=(Cli("code search QUERY"),),
     mcp=Tool("code", "Search code", hidden=_HIDDEN),
     http=("POST /v1/code/search",),
     example={"query": "retry a failed payment"},
@@ -65,7 +65,7 @@ async def search_semantic(ctx: Context, request: SearchSemantic) -> CodeHits:
 @_search_operation(
     "code.similar",
     method="code_similar",
-    cli=(Cli("code similar NAME", HELP_GROUP),),
+    cli=(Cli("code similar NAME"),),
     mcp=Tool("all", "Find similar code", hidden=_HIDDEN),
     http=("POST /v1/code/similar",),
     example={"name": "charge"},
@@ -80,7 +80,7 @@ async def find_similar(ctx: Context, request: FindSimilarCode) -> CodeHits:
 @_search_operation(
     "code.embed",
     method="code_embed",
-    cli=(Cli("code embed", HELP_GROUP),),
+    cli=(Cli("code embed"),),
     http=("POST /v1/code/embed",),
     heavy=True,
     output=Output(text=format_embedded),

@@ -7,7 +7,7 @@ from cortex.code.sessions import jobs
 from cortex.ops.code import session_output as output
 from cortex.ops.code.session_episodes import end_with_episode
 from cortex.ops.code.session_tool import UseSession, use_session
-from cortex.ops.code_jobs import HELP_GROUP, declare
+from cortex.ops.code_jobs import declare
 from cortex.ops.operation import Cli, Operation, Output, Tool
 
 _DETAILS = Output(output.format_details)
@@ -22,7 +22,6 @@ def _declare(usage: str, job: type[Job[Any]], http: str, title: str, shown: Outp
     fields = job.__struct_fields__
     command = Cli(
         f"session {usage}",
-        HELP_GROUP,
         rename={field: name for field, name in _OPTION_NAMES.items() if field in fields},
         stdin="text" if "text" in fields else None,
         also=tuple(field for field in ("session", "name") if field in fields),

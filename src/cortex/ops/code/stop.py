@@ -6,7 +6,6 @@ from msgspec import Struct
 
 from cortex.code.worker.launch import stop_workers
 from cortex.errors import Unavailable
-from cortex.ops.code_jobs import HELP_GROUP
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Output, Request, operation
 
@@ -30,7 +29,7 @@ def _format_stopped(stopped: StoppedWorkers) -> list[str]:
     effect="write",
     order="local",
     method="code_stop",
-    cli=(Cli("code stop", HELP_GROUP),),
+    cli=(Cli("code stop"),),
     http=("POST /v1/code/stop",),
     file="beside",
     scope="admin",

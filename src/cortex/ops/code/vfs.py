@@ -2,7 +2,7 @@
 
 from cortex.code.vfs import jobs
 from cortex.ops.code import vfs_output as output
-from cortex.ops.code_jobs import HELP_GROUP, declare
+from cortex.ops.code_jobs import declare
 from cortex.ops.operation import Cli, Tool
 
 OPERATIONS = (
@@ -17,7 +17,7 @@ OPERATIONS = (
     declare(
         "vfs.write",
         jobs.WriteFile,
-        cli=(Cli("vfs write PATH CONTENT", HELP_GROUP, stdin="content", stdin_encoding="encoding", also=("content",)),),
+        cli=(Cli("vfs write PATH CONTENT", stdin="content", stdin_encoding="encoding", also=("content",)),),
         http="POST /v1/vfs/write",
         mcp=Tool("all", "Write a file"),
         output=output.WRITTEN,
@@ -25,9 +25,7 @@ OPERATIONS = (
     declare(
         "vfs.create_file",
         jobs.CreateFile,
-        cli=(
-            Cli("vfs create PATH CONTENT", HELP_GROUP, stdin="content", stdin_encoding="encoding", also=("content",)),
-        ),
+        cli=(Cli("vfs create PATH CONTENT", stdin="content", stdin_encoding="encoding", also=("content",)),),
         http="POST /v1/vfs/create",
         mcp=Tool("all", "Create a file"),
         output=output.WRITTEN,
@@ -35,9 +33,7 @@ OPERATIONS = (
     declare(
         "vfs.update_file",
         jobs.UpdateFile,
-        cli=(
-            Cli("vfs update PATH CONTENT", HELP_GROUP, stdin="content", stdin_encoding="encoding", also=("content",)),
-        ),
+        cli=(Cli("vfs update PATH CONTENT", stdin="content", stdin_encoding="encoding", also=("content",)),),
         http="POST /v1/vfs/update",
         mcp=Tool("all", "Update a file"),
         output=output.WRITTEN,
@@ -45,7 +41,7 @@ OPERATIONS = (
     declare(
         "vfs.edit",
         jobs.EditFile,
-        cli=(Cli("vfs edit PATH", HELP_GROUP, rename={"old_text": "old", "new_text": "new"}),),
+        cli=(Cli("vfs edit PATH", rename={"old_text": "old", "new_text": "new"}),),
         http="POST /v1/vfs/edit",
         mcp=Tool("all", "Edit a file"),
         output=output.WRITTEN,
@@ -109,7 +105,7 @@ OPERATIONS = (
     declare(
         "vfs.snapshot",
         jobs.SnapshotTree,
-        cli=(Cli("vfs snapshot [NAME]", HELP_GROUP, also=("name",)),),
+        cli=(Cli("vfs snapshot [NAME]", also=("name",)),),
         http="POST /v1/vfs/snapshot",
         mcp=Tool("all", "Take a snapshot"),
         output=output.COPY,
@@ -159,7 +155,7 @@ OPERATIONS = (
     declare(
         "workspace.import",
         jobs.ImportSource,
-        cli=(Cli("workspace import FOLDER [NAME]", HELP_GROUP, also=("name",)),),
+        cli=(Cli("workspace import FOLDER [NAME]", also=("name",)),),
         http="POST /v1/vfs/import",
         mcp=Tool("all", "Import a source"),
         output=output.COPY,

@@ -2,14 +2,14 @@
 
 from cortex.code.workspaces import jobs
 from cortex.ops.code import workspace_output as output
-from cortex.ops.code_jobs import HELP_GROUP, declare
+from cortex.ops.code_jobs import declare
 from cortex.ops.operation import Cli, Output, Tool
 
 OPERATIONS = (
     declare(
         "code.index",
         jobs.IndexCode,
-        cli=(Cli("code index [TREE]", HELP_GROUP, also=("tree",)),),
+        cli=(Cli("code index [TREE]", also=("tree",)),),
         http="POST /v1/code/index",
         mcp=Tool("all", "Index code", idempotent=True),
         output=Output(output.format_status),
@@ -18,7 +18,7 @@ OPERATIONS = (
     declare(
         "code.status",
         jobs.ShowIndexStatus,
-        cli=(Cli("code status [TREE]", HELP_GROUP, also=("tree",)),),
+        cli=(Cli("code status [TREE]", also=("tree",)),),
         http="GET /v1/code/status",
         mcp=Tool("all", "Status of the code index"),
         output=Output(output.format_status),
@@ -26,11 +26,7 @@ OPERATIONS = (
     declare(
         "workspace.create",
         jobs.CreateWorkspace,
-        cli=(
-            Cli(
-                "workspace create NAME [ROOT_PATH]", HELP_GROUP, rename={"workspace_type": "type"}, also=("root_path",)
-            ),
-        ),
+        cli=(Cli("workspace create NAME [ROOT_PATH]", rename={"workspace_type": "type"}, also=("root_path",)),),
         http="POST /v1/workspaces",
         mcp=Tool("all", "Create a workspace", idempotent=True),
         output=Output(output.format_workspace),
@@ -48,7 +44,7 @@ OPERATIONS = (
     declare(
         "workspace.show",
         jobs.ShowWorkspace,
-        cli=(Cli("workspace show [WORKSPACE]", HELP_GROUP, also=("workspace",)),),
+        cli=(Cli("workspace show [WORKSPACE]", also=("workspace",)),),
         http="GET /v1/workspaces/{workspace}",
         mcp=Tool("all", "Show a workspace"),
         output=Output(output.format_workspace),
@@ -65,7 +61,7 @@ OPERATIONS = (
     declare(
         "workspace.verify",
         jobs.VerifyWorkspace,
-        cli=(Cli("workspace verify [WORKSPACE]", HELP_GROUP, also=("workspace",)),),
+        cli=(Cli("workspace verify [WORKSPACE]", also=("workspace",)),),
         http="GET /v1/workspaces/{workspace}/verify",
         mcp=Tool("all", "Verify a workspace"),
         output=Output(output.format_verification),

@@ -147,7 +147,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="audit",
-    cli=(Cli("audit [PATHS...]", group="Memory", rename={"kinds": "kind"}),),
+    cli=(Cli("audit [PATHS...]", rename={"kinds": "kind"}),),
     mcp=Tool("all", title="Audit the memory", hidden=("paths", "format")),
     http=("POST /v1/audit",),
     confined=True,

@@ -47,7 +47,7 @@ class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):
 @bulk_removal(
     "fact.forget_tagged",
     method="forget_tagged",
-    cli=(Cli("forget-tagged TAGS...", group="Memory"),),
+    cli=(Cli("forget-tagged TAGS..."),),
     http=("POST /v1/forget-tagged",),
 )
 async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
@@ -65,7 +65,7 @@ class ForgetFacts(FactSelector, Request[ForgottenFacts], frozen=True, kw_only=Tr
 @bulk_removal(
     "fact.forget_many",
     method="forget_many",
-    cli=(Cli("forget-many [IDS...]", group="Memory", rename=SELECTOR_OPTIONS),),
+    cli=(Cli("forget-many [IDS...]", rename=SELECTOR_OPTIONS),),
     http=("POST /v1/forget",),
 )
 async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
@@ -87,7 +87,7 @@ class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
 @bulk_removal(
     "project.delete",
     method="delete_project",
-    cli=(Cli("project delete NAME", group="Memory"),),
+    cli=(Cli("project delete NAME"),),
     http=("POST /v1/projects/{name}/delete",),
 )
 async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts:

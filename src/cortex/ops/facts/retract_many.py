@@ -47,7 +47,7 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
 @bulk_removal(
     "fact.retract_many",
     method="retract_many",
-    cli=(Cli("retract-many [IDS...]", group="Memory", rename=SELECTOR_OPTIONS),),
+    cli=(Cli("retract-many [IDS...]", rename=SELECTOR_OPTIONS),),
     http=("POST /v1/retract",),
 )
 async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:

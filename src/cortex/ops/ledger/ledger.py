@@ -22,8 +22,6 @@ from cortex.ops.verification import offline_verifier, run, witnesses
 from cortex.ops.verification.facts_log import VerificationTask
 from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, WitnessResult
 
-_GROUP = "Trust"
-
 
 class LedgerHead(Struct, frozen=True, kw_only=True):
     """A log's signed state. `vkey` is the key to hand to verifiers, `note` the C2SP signed note."""
@@ -54,7 +52,7 @@ class MakeCheckpoint(Request[LedgerHead], frozen=True, kw_only=True):
     effect="write",
     order="local",
     method="checkpoint",
-    cli=(Cli("ledger checkpoint", group=_GROUP), Cli("ledger init", group=_GROUP)),
+    cli=(Cli("ledger checkpoint"), Cli("ledger init")),
     mcp=Tool("trust", title="Sign a checkpoint of the ledger", idempotent=True),
     http=("POST /v1/ledger/checkpoint",),
 )
@@ -95,7 +93,7 @@ class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="verify",
-    cli=(Cli("ledger verify", group=_GROUP),),
+    cli=(Cli("ledger verify"),),
     mcp=Tool("trust", title="Verify the ledger"),
     http=("GET /v1/ledger/verify",),
     heavy=True,
@@ -121,7 +119,7 @@ class AcceptLedger(Request[Verification], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="accept_ledger",
-    cli=(Cli("ledger accept", group=_GROUP),),
+    cli=(Cli("ledger accept"),),
     scope="admin",
 )
 async def accept(ctx: Context, request: AcceptLedger) -> Verification:
@@ -165,7 +163,7 @@ class ProveFact(Request[ProofOfFact], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="prove",
-    cli=(Cli("ledger prove ID", group=_GROUP),),
+    cli=(Cli("ledger prove ID"),),
     http=("GET /v1/ledger/proof/{id}",),
     confined=True,
 )
@@ -262,7 +260,7 @@ class ExportLedger(Request[ExportedLedger], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="export_ledger",
-    cli=(Cli("ledger export PATH", group=_GROUP, rename={"path": "output"}, also=("path",)),),
+    cli=(Cli("ledger export PATH", rename={"path": "output"}, also=("path",)),),
     http=("POST /v1/ledger/export",),
     scope="admin",
     heavy=True,
@@ -337,7 +335,7 @@ class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="ledger_history",
-    cli=(Cli("ledger history FACT", group=_GROUP),),
+    cli=(Cli("ledger history FACT"),),
     mcp=Tool("trust", title="Read what the ledger says of a fact"),
     http=("GET /v1/ledger/history/{fact}",),
     confined=True,

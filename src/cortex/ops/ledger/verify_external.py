@@ -16,8 +16,6 @@ from cortex.ops.verification import offline_verifier
 VERIFY_JOBS_MAX = 4
 EARLIER_FINDINGS_MAX = 100
 
-_GROUP = "Trust"
-
 
 class ExternalReport(Struct, frozen=True, kw_only=True):
     """What the offline verifier said: what it `checked`, its `findings`, and the `reason` why it could not."""
@@ -56,7 +54,7 @@ class VerifyExternal(Request[ExternalReport], frozen=True, kw_only=True):
     order="local",
     file="unused",
     method="verify_external",
-    cli=(Cli("ledger verify-external PATH", group=_GROUP), Cli("vote-ledger verify-external PATH", group=_GROUP)),
+    cli=(Cli("ledger verify-external PATH"), Cli("vote-ledger verify-external PATH")),
     heavy=True,
 )
 async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalReport:

@@ -25,7 +25,6 @@ KEYS_MAX = 10_000
 KEY_PATTERNS_MAX = 64
 KEY_RATE_MAX = 10_000_000
 
-_GROUP = "Node"
 _PREFIX = "ctx_"
 
 # The SQL condition for a key that is accepted. Its parameter is the current time.
@@ -113,7 +112,7 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
     effect="write",
     order="consensus",
     method="create_key",
-    cli=(Cli("key create", group=_GROUP),),
+    cli=(Cli("key create"),),
     http=("POST /v1/keys",),
     scope="admin",
     secret=True,
@@ -213,7 +212,7 @@ class ListKeys(Request[ApiKeys], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="keys",
-    cli=(Cli("key list", group=_GROUP),),
+    cli=(Cli("key list"),),
     http=("GET /v1/keys",),
     scope="admin",
 )
@@ -241,7 +240,7 @@ class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
     file="needed",
     method="revoke_key",
     positional=(),
-    cli=(Cli("key revoke ID", group=_GROUP),),
+    cli=(Cli("key revoke ID"),),
     http=("DELETE /v1/keys/{id}",),
     scope="admin",
 )

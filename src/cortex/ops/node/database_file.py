@@ -37,8 +37,6 @@ from cortex.votes import checkpoint_signing as votes_signing
 from cortex.votes import log as logs
 from cortex.votes.log import Log
 
-_GROUP = "Node"
-
 
 class Initialized(Struct, frozen=True, kw_only=True):
     """Where the file and its keys are, and what a verifier needs to trust the logs of facts and of votes."""
@@ -68,7 +66,7 @@ class InitNode(Request[Initialized], frozen=True, kw_only=True):
     effect="write",
     order="local",
     method="init",
-    cli=(Cli("init", group="Memory"),),
+    cli=(Cli("init"),),
     http=("POST /v1/init",),
     scope="admin",
     secret=True,
@@ -176,7 +174,7 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="status",
-    cli=(Cli("status", group="Every day"),),
+    cli=(Cli("status"),),
     mcp=Tool("all", title="Status of the memory"),
     http=("GET /v1/status",),
 )
@@ -290,7 +288,7 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="backup",
-    cli=(Cli("backup [TARGET]", group=_GROUP),),
+    cli=(Cli("backup [TARGET]"),),
     http=("POST /v1/backup",),
     scope="admin",
     heavy=True,
@@ -333,7 +331,7 @@ class Reindex(Request[Reindexed], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="reindex",
-    cli=(Cli("reindex", group=_GROUP),),
+    cli=(Cli("reindex"),),
     http=("POST /v1/reindex",),
     scope="admin",
     heavy=True,

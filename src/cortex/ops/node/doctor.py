@@ -77,7 +77,7 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="doctor",
-    cli=(Cli("doctor", group="Memory"),),
+    cli=(Cli("doctor"),),
     http=("GET /v1/doctor",),
     scope="admin",
     slow=True,

@@ -10,8 +10,6 @@ from cortex.base.system.process_memory import resident_mb
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
-_GROUP = "Node"
-
 
 class BreakerState(Struct, frozen=True, kw_only=True):
     """`open`: left alone for a while, since it failed."""
@@ -47,7 +45,7 @@ class ReadEdgeHealth(Request[EdgeHealth], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="edge_health",
-    cli=(Cli("edge health", group=_GROUP),),
+    cli=(Cli("edge health"),),
     http=("GET /v1/edge/health",),
 )
 async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
@@ -106,7 +104,7 @@ class ReadEdgeMetrics(Request[EdgeMetrics], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="edge_metrics",
-    cli=(Cli("edge metrics", group=_GROUP),),
+    cli=(Cli("edge metrics"),),
     http=("GET /v1/edge/metrics",),
 )
 async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
@@ -153,7 +151,7 @@ class InvalidateCache(Request[Invalidated], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="invalidate_cache",
-    cli=(Cli("edge invalidate", group=_GROUP),),
+    cli=(Cli("edge invalidate"),),
     http=("POST /v1/edge/cache/invalidate",),
     scope="admin",
 )

@@ -51,7 +51,7 @@ class ReadHealth(Request[Health], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="health",
-    cli=(Cli("health", group="Node"),),
+    cli=(Cli("health"),),
     http=("GET /health",),
     confined=True,
 )

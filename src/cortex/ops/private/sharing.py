@@ -56,7 +56,7 @@ class SharePrivate(Request[SharedFacts], frozen=True, kw_only=True):
     file="needed",
     method="share_private",
     positional=("ids",),
-    cli=(Cli("private share IDS...", group="Memory"),),
+    cli=(Cli("private share IDS..."),),
     scope="admin",
     slow=True,
 )

@@ -36,7 +36,7 @@ class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="embed",
-    cli=(Cli("embed", group="Node"),),
+    cli=(Cli("embed"),),
     http=("POST /v1/embed",),
     scope="admin",
     heavy=True,

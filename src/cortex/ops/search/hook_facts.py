@@ -57,7 +57,7 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     order="local",
     method="hook_facts",
     positional=("prompt",),
-    cli=(Cli("hook-facts", group="Memory"),),
+    cli=(Cli("hook-facts"),),
     http=("POST /v1/hook-facts",),
     confined=True,
     example={"prompt": "move the invoice run to Monday"},

@@ -16,8 +16,6 @@ from cortex.retrieval.embed.model_files import LocalModel, ModelChoice
 from cortex.settings import Settings
 from cortex.settings.settings import CONFIG_FILE
 
-_GROUP = "Node"
-
 
 class PulledModel(Struct, frozen=True, kw_only=True):
     """The local model as it lies there now, and where it came from."""
@@ -54,7 +52,7 @@ class PullModel(Request[PulledModel], frozen=True, kw_only=True):
     order="local",
     file="unused",
     method="pull_model",
-    cli=(Cli("model pull [MODEL]", group=_GROUP, rename={"source": "from"}),),
+    cli=(Cli("model pull [MODEL]", rename={"source": "from"}),),
     scope="admin",
 )
 async def pull(ctx: Context, request: PullModel) -> PulledModel:
@@ -135,7 +133,7 @@ class ReadModelStatus(Request[ModelStatus], frozen=True, kw_only=True):
     order="local",
     file="unused",
     method="model_status",
-    cli=(Cli("model status", group=_GROUP),),
+    cli=(Cli("model status"),),
 )
 async def status(ctx: Context, request: ReadModelStatus) -> ModelStatus:
     """Say which local models are there and unchanged, and whether the chosen embedder answers.

@@ -71,7 +71,7 @@ class Recall(Request[briefings.Briefing], frozen=True, kw_only=True):
     order="local",
     method="recall",
     positional=("query",),
-    cli=(Cli("recall [QUERY]", group="Every day", rename={"types": "type", "tags": "tag"}, also=("query",)),),
+    cli=(Cli("recall [QUERY]", rename={"types": "type", "tags": "tag"}, also=("query",)),),
     mcp=Tool("memory", title="Recall a briefing"),
     http=("POST /v1/recall",),
     confined=True,

@@ -110,7 +110,7 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
     order="local",
     method="search",
     returns="hits",
-    cli=(Cli("search QUERY", group="Every day", rename={"types": "type", "tags": "tag"}, stdin="query"),),
+    cli=(Cli("search QUERY", rename={"types": "type", "tags": "tag"}, stdin="query"),),
     mcp=Tool("memory", title="Search memory"),
     http=(
         "POST /v1/search",

@@ -32,7 +32,7 @@ class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="admit_entries",
-    cli=(Cli("hub admit DEVICE", group="Cluster"),),
+    cli=(Cli("hub admit DEVICE"),),
     http=("POST /v1/hub/admit",),
     scope="admin",
 )

@@ -31,7 +31,6 @@ from cortex.votes import log as votes_log
 PROBE_SECONDS = 5
 INFO_BYTES_MAX = 16 << 20
 
-_GROUP = "Cluster"
 _KEY = re.compile(r"[!-~]{1,256}")
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
 
@@ -59,7 +58,7 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     effect="write",
     order="local",
     method="set_hub",
-    cli=(Cli("hub set URL", group=_GROUP, stdin="key"),),
+    cli=(Cli("hub set URL", stdin="key"),),
     http=("POST /v1/hub/set",),
     scope="admin",
 )
@@ -224,7 +223,7 @@ class UnsetHub(Request[HubStatus], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="unset_hub",
-    cli=(Cli("hub unset", group=_GROUP),),
+    cli=(Cli("hub unset"),),
     http=("POST /v1/hub/unset",),
     scope="admin",
 )
@@ -270,7 +269,7 @@ class SyncHub(Request[HubSynced], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="sync_hub",
-    cli=(Cli("hub sync", group=_GROUP),),
+    cli=(Cli("hub sync"),),
     http=("POST /v1/hub/sync",),
     slow=True,
 )
@@ -301,7 +300,7 @@ class ReadHubStatus(Request[HubStatus], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="hub_status",
-    cli=(Cli("hub status", group=_GROUP),),
+    cli=(Cli("hub status"),),
     http=("GET /v1/hub/status",),
 )
 async def read_hub_status(ctx: Context, request: ReadHubStatus) -> HubStatus:
@@ -331,7 +330,7 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
     effect="write",
     order="local",
     method="enable_private",
-    cli=(Cli("private enable", group=_GROUP),),
+    cli=(Cli("private enable"),),
     scope="admin",
     slow=True,
 )

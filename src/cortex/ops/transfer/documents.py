@@ -47,7 +47,7 @@ class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="documents",
-    cli=(Cli("document list", group="Memory"),),
+    cli=(Cli("document list"),),
     http=("GET /v1/documents",),
     confined=True,
 )
@@ -105,7 +105,7 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     file="needed",
     method="end_documents",
     positional=(),
-    cli=(Cli("document end NAMES...", group="Memory"),),
+    cli=(Cli("document end NAMES..."),),
     http=("POST /v1/documents/end",),
     confined=True,
 )

@@ -35,7 +35,7 @@ _IS_KNOWN = (
     effect="write",
     order="gossip",
     method="import_files",
-    cli=(Cli("import PATHS...", group="Every day", rename={"columns": "column", "sheets": "sheet"}),),
+    cli=(Cli("import PATHS...", rename={"columns": "column", "sheets": "sheet"}),),
     http=("POST /v1/import",),
     confined=True,
     heavy=True,

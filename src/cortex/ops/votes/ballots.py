@@ -39,8 +39,6 @@ from cortex.votes.log import Log
 from cortex.votes.receipts import promise, reader, receipt_file
 from cortex.votes.receipts.receipt import AgentReceipt
 
-_GROUP = "Trust"
-
 _ASK_FOR_REASON = "why is it wrong? Vote -1 again with a reason: search and recall then show it on the fact's line"
 _OWN_FACT = "an author earns no reputation by voting on its own fact"
 # Notes that only help a caller who cast the vote by hand.
@@ -92,7 +90,7 @@ class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_
     order="consensus",
     file="needed",
     method="vote",
-    cli=(Cli("vote ID VOTE", group=_GROUP),),
+    cli=(Cli("vote ID VOTE"),),
     mcp=Tool(
         "memory", title="Vote on a fact", hidden=("agent", "key", "ballot", "sig", "salt", "revision", "allow_secret")
     ),
@@ -145,7 +143,7 @@ class CountedVotes(Struct, frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="vote_batch",
-    cli=(Cli("vote-batch VOTES", group=_GROUP, stdin="votes"),),
+    cli=(Cli("vote-batch VOTES", stdin="votes"),),
     http=("POST /v1/votes/batch",),
     confined=True,
     growing=True,

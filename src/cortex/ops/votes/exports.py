@@ -20,8 +20,6 @@ from cortex.ops.verification import offline_verifier
 from cortex.votes import checkpoint_signing, export
 from cortex.votes import log as logs
 
-_GROUP = "Trust"
-
 
 class ExportedVotes(Struct, frozen=True, kw_only=True):
     """What was exported. `digest` is SHA-256 of the file (of a folder: leaves.jsonl with checkpoints.jsonl behind it).
@@ -64,7 +62,7 @@ class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
     file="needed",
     method="export_votes",
     positional=("path",),
-    cli=(Cli("vote-ledger export [PATH]", group=_GROUP, rename={"path": "output"}, also=("path",)),),
+    cli=(Cli("vote-ledger export [PATH]", rename={"path": "output"}, also=("path",)),),
     http=("POST /v1/vote-ledger/export",),
     scope="admin",
     heavy=True,
@@ -172,7 +170,7 @@ class ListVoteExports(Request[VoteExports], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="vote_exports",
-    cli=(Cli("vote-ledger exports", group=_GROUP),),
+    cli=(Cli("vote-ledger exports"),),
     http=("GET /v1/vote-ledger/exports",),
     scope="admin",
 )

@@ -55,7 +55,7 @@ class ReadVotes(Request[FactVotes], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="votes",
-    cli=(Cli("votes ID", group="Trust"),),
+    cli=(Cli("votes ID"),),
     mcp=Tool("trust", title="Read the votes on a fact"),
     http=("GET /v1/facts/{id}/votes",),
     confined=True,

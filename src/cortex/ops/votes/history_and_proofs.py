@@ -27,8 +27,6 @@ from cortex.votes.vote_weights import UNIT
 
 ENTRY_DIGITS_MAX = 16
 
-_GROUP = "Trust"
-
 
 class VoteLogEntry(Struct, frozen=True, kw_only=True):
     """A vote on a fact, or (`truth`) a person's word about it: 1 true, -1 false, 0 open again.
@@ -86,7 +84,7 @@ def _after(cursor: str | None) -> int:
     effect="read",
     order="local",
     method="vote_history",
-    cli=(Cli("vote-ledger history FACT", group=_GROUP),),
+    cli=(Cli("vote-ledger history FACT"),),
     mcp=Tool("trust", title="Read what the votes log says of a fact"),
     http=("GET /v1/vote-ledger/history/{fact}",),
     confined=True,
@@ -169,7 +167,7 @@ class ProveVote(Request[ProofOfVote], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="prove_vote",
-    cli=(Cli("vote-ledger prove VOTE", group=_GROUP),),
+    cli=(Cli("vote-ledger prove VOTE"),),
     http=("GET /v1/vote-ledger/proof/{vote}",),
     confined=True,
 )

@@ -28,8 +28,6 @@ from cortex.votes.events import LogRestored
 from cortex.votes.keys.keyring import EventSigner, sign
 from cortex.votes.log import Log
 
-_GROUP = "Trust"
-
 
 class VoteLogHead(Struct, frozen=True, kw_only=True):
     """The votes log's signed state. `vkey` and `genesis` are what verifiers pin, `note` is a C2SP signed note.
@@ -70,7 +68,7 @@ class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
     effect="write",
     order="consensus",
     method="init_vote_ledger",
-    cli=(Cli("vote-ledger init", group=_GROUP),),
+    cli=(Cli("vote-ledger init"),),
     http=("POST /v1/vote-ledger/init",),
     scope="admin",
 )
@@ -183,7 +181,7 @@ class MakeVoteCheckpoint(Request[VoteLogHead], frozen=True, kw_only=True):
     order="local",
     file="needed",
     method="vote_checkpoint",
-    cli=(Cli("vote-ledger checkpoint", group=_GROUP),),
+    cli=(Cli("vote-ledger checkpoint"),),
     mcp=Tool("trust", title="Sign a checkpoint of the votes log", idempotent=True),
     http=("POST /v1/vote-ledger/checkpoint",),
 )
@@ -242,7 +240,7 @@ class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="verify_votes",
-    cli=(Cli("vote-ledger verify", group=_GROUP),),
+    cli=(Cli("vote-ledger verify"),),
     mcp=Tool("trust", title="Verify the votes log", hidden=("receipts",)),
     http=("GET /v1/vote-ledger/verify", "POST /v1/vote-ledger/verify"),
     heavy=True,
@@ -277,7 +275,7 @@ class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
     effect="read",
     order="local",
     method="accept_votes",
-    cli=(Cli("vote-ledger accept", group=_GROUP),),
+    cli=(Cli("vote-ledger accept"),),
     scope="admin",
 )
 async def accept(ctx: Context, request: AcceptVotes) -> VotesReport:

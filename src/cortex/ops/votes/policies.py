@@ -22,7 +22,6 @@ from cortex.votes.keys.keyring import sign
 from cortex.votes.log import Log
 from cortex.votes.policy import Policy
 
-_GROUP = "Trust"
 _LINEAR = "the linear rule counts every registered agent alike, untrusted ones too"
 _SIDES = {"for": 0, "against": 1}
 
@@ -56,7 +55,7 @@ class SetPolicy(Request[PolicyView], frozen=True, kw_only=True):
     file="needed",
     method="policy",
     positional=(),
-    cli=(Cli("vote-ledger policy [RULE]", group=_GROUP, rename={"parameters": "set"}),),
+    cli=(Cli("vote-ledger policy [RULE]", rename={"parameters": "set"}),),
     http=("POST /v1/vote-ledger/policy",),
     scope="admin",
 )
@@ -204,7 +203,7 @@ class ConfirmClock(Request[ClockConfirmed], frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="confirm_clock",
-    cli=(Cli("vote-ledger confirm-clock", group=_GROUP),),
+    cli=(Cli("vote-ledger confirm-clock"),),
     http=("POST /v1/vote-ledger/clock",),
     scope="admin",
 )

@@ -20,8 +20,6 @@ from cortex.votes.apply import Applied
 from cortex.votes.events import FactResolved
 from cortex.votes.keys.keyring import sign
 
-_GROUP = "Trust"
-
 
 class ResolveFact(Request["Resolution"], frozen=True, kw_only=True):
     """Settle by a person's word whether a fact is true."""
@@ -59,7 +57,7 @@ _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
     order="consensus",
     file="needed",
     method="resolve",
-    cli=(Cli("resolve ID TRUTH", group=_GROUP),),
+    cli=(Cli("resolve ID TRUTH"),),
     http=("POST /v1/facts/{id}/resolve",),
     scope="admin",
 )

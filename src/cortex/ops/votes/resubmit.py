@@ -30,8 +30,6 @@ from cortex.votes.receipts import comparison, receipt_file
 from cortex.votes.receipts.comparison import HeldReceipt
 from cortex.votes.receipts.receipt import AgentReceipt
 
-_GROUP = "Trust"
-
 
 class LeftBallot(Struct, frozen=True, kw_only=True):
     """A ballot that was not counted again, and why."""
@@ -79,7 +77,7 @@ class ResubmitVotes(Request[Resubmitted], frozen=True, kw_only=True):
     order="consensus",
     file="needed",
     method="resubmit_votes",
-    cli=(Cli("vote-ledger resubmit", group=_GROUP),),
+    cli=(Cli("vote-ledger resubmit"),),
     http=("POST /v1/vote-ledger/resubmit",),
     scope="admin",
     slow=True,

@@ -11,7 +11,6 @@ from cortex.memory import vote_target
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import clock_check, fields, refuse_secrets
 from cortex.ops.agents import trust_level
-from cortex.ops.agents.trust_level import GROUP
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Cli, Request, operation
@@ -67,7 +66,7 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
     file="needed",
     method="submit_event",
     positional=(),
-    cli=(Cli("agent submit KIND EVENT", group=GROUP, rename={"sigs": "sig"}, stdin="event"),),
+    cli=(Cli("agent submit KIND EVENT", rename={"sigs": "sig"}, stdin="event"),),
     http=("POST /v1/vote-ledger/events",),
 )
 async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
