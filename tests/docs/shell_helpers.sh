@@ -1,0 +1,22 @@
+# Functions for the set-up files of the manual. tests/docs/test_manual.py sources this file first.
+
+# Wait until the process $1 listens on a TCP port. Fail if it exits first.
+wait_for_listener() {
+  local inode
+  while kill -0 "$1" 2>/dev/null; do
+    for inode in $(readlink /proc/"$1"/fd/* 2>/dev/null | sed -n 's/^socket:\[\(.*\)\]$/\1/p'); do
+      if cat /proc/net/tcp /proc/net/tcp6 2>/dev/null |
+        awk -v inode="$inode" '$4 == "0A" && $10 == inode { found = 1 } END { exit !found }'; then
+        return 0
+      fi
+    done
+    sleep 0.1
+  done
+  echo "process $1 exited before it listened on a port" >&2
+  return 1
+}
+
+# Repeat a command until it succeeds. The page's time limit ends the wait.
+wait_until() {
+  until "$@" >/dev/null 2>&1; do sleep 0.2; done
+}
