@@ -149,7 +149,7 @@ def run_blocks(setup: str, blocks: list[Block], folder: Path, run_id: str) -> st
     )
     with ExitStack() as stack:
         ports = {port: reserve_port(stack) for port in DOCUMENTED_PORTS}
-        documented_port = re.compile(rf"(?<![\w./-])({'|'.join(map(str, ports))})\b")
+        documented_port = re.compile(rf"(?<![\w.-])({'|'.join(map(str, ports))})\b")
         script = documented_port.sub(lambda match: str(ports[int(match[0])]), build_script(setup, blocks, folder))
         (folder / "page.sh").write_text(script)
         closed = stack.enter_context(socket.socket())
