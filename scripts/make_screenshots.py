@@ -1,4 +1,4 @@
-"""Takes the pictures of docs/dashboard.md: `.venv/bin/python scripts/make_screenshots.py`. Needs Chromium."""
+"""Take the screenshots in docs/images: `.venv/bin/python scripts/make_screenshots.py`. Needs Chromium."""
 
 import asyncio
 import io

@@ -1,4 +1,4 @@
-"""Moving to another machine, in the ways that docs/moving.md describes."""
+"""Moving to another machine, in the ways that docs/guides/import-export.md describes."""
 
 import shutil
 import sys

@@ -124,7 +124,7 @@ def test_a_json_value_over_the_limit_is_named(tmp_path: Path, monkeypatch: pytes
 
 
 def test_every_format_is_documented() -> None:
-    page = (Path(__file__).parents[2] / "docs" / "formats.md").read_text()
+    page = (Path(__file__).parents[2] / "docs" / "reference" / "import-formats.md").read_text()
 
     assert [] == [name for name in importers.FORMATS if f"`{name}`" not in page]
 

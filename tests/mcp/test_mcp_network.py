@@ -250,7 +250,7 @@ def test_a_session_that_is_deleted_is_gone(node: Node, http: httpx2.Client) -> N
 
 
 def test_the_configurations_in_the_documents_connect(node: Node) -> None:
-    text = (Path(__file__).parents[2] / "docs" / "mcp.md").read_text()
+    text = (Path(__file__).parents[2] / "docs" / "guides" / "clients.md").read_text()
     found = [json.loads(block)["mcpServers"]["cortex"] for block in re.findall(r"```json\n(.*?)```", text, re.DOTALL)]
 
     async def run(client: dict[str, Any]) -> set[str]:
@@ -259,7 +259,7 @@ def test_the_configurations_in_the_documents_connect(node: Node) -> None:
         async with connected(client["type"], address, given) as opened:
             return {tool.name for tool in (await opened.list_tools()).tools}
 
-    tools = {client["type"]: asyncio.run(run(client)) for client in found}
+    tools = {client["type"]: asyncio.run(run(client)) for client in found if "url" in client}
     assert {"http", "sse"} == set(tools)
     assert "cortex_votes" in tools["sse"] - tools["http"]
 
