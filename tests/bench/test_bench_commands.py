@@ -15,7 +15,7 @@ from cortex.bench.steps import Options
 from cortex.errors import Unavailable
 from local_model import MODELS, needs_model
 
-PAGE = Path(__file__).parents[2] / "docs" / "benchmarks.md"
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "benchmark-results.md"
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="background processes are read from /proc")
 

@@ -15,7 +15,7 @@ from cortex.code.resolve.evaluate import memo
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.units import UnitId
 
-DOCS = Path(__file__).parents[2] / "docs" / "languages.md"
+DOCS = Path(__file__).parents[2] / "docs" / "reference" / "languages.md"
 
 
 @pytest.mark.parametrize("language", list_languages())

@@ -20,3 +20,35 @@ wait_for_listener() {
 wait_until() {
   until "$@" >/dev/null 2>&1; do sleep 0.2; done
 }
+
+# Create the sample repository that the pages about code use, and enter it.
+create_shop() {
+  git init -q shop
+  cd shop
+  cat >billing.py <<'END'
+def add_tax(amount):
+    return amount * 1.2
+
+
+def charge(amount):
+    """Charge a card, including tax."""
+    return add_tax(amount)
+END
+  cat >cart.py <<'END'
+from billing import charge
+
+
+def checkout(prices):
+    return charge(sum(prices))
+END
+  cat >test_cart.py <<'END'
+from cart import checkout
+
+
+def test_checkout():
+    assert checkout([10]) > 10
+END
+  printf '__pycache__/\n.pytest_cache/\n' >.gitignore
+  git add .
+  git commit -qm "Add billing"
+}
