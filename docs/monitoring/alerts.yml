@@ -76,7 +76,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.code }} in the log {{ $labels.log }}"
-          description: "`cortex status` tells what the last verification found, docs/ledger.md what the code means."
+          description: "`cortex status` tells what the last verification found, docs/reference/findings.md what the code means."
       - alert: CortexNotVerified
         expr: time() - cortex_last_verification_timestamp_seconds > 2 * 86400
         for: 1h
@@ -127,7 +127,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} applies no votes until an operator acts"
-          description: "`cortex cluster status` says why, docs/runbook.md what to do."
+          description: "`cortex cluster status` says why, docs/guides/cluster.md what to do."
       - alert: CortexMemberUnreachable
         expr: cortex_cluster_members - cortex_cluster_members_reachable > 0
         for: 5m

@@ -408,8 +408,8 @@ def test_who_waits_is_shown_that_and_how_much_was_sent(node: Node, home: Path, m
 
 
 def test_the_example_of_the_document_runs(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
-    text = (Path(__file__).parents[2] / "docs" / "remote.md").read_text()
-    example = re.findall(r"```python\n(.*?)```", text, re.DOTALL)[0]
+    text = (Path(__file__).parents[2] / "docs" / "reference" / "python.md").read_text()
+    example = re.findall(r"```py\n(.*?)```", text, re.DOTALL)[0]
 
     exec(example.replace("http://127.0.0.1:8484", node.url).replace("ctx_…", node.key))
 

@@ -34,10 +34,11 @@ def read_pod_template(folder: str) -> Any:
     return workload["spec"].get("jobTemplate", workload)["spec"]["template"]
 
 
-def read_script(page: str, heading: str) -> str:
-    """The first shell block under a heading of the docs."""
-    return re.search(rf"(?s)\n## {heading}\n.*?```sh\n(.*?)```", (ROOT / "docs" / page).read_text())[1]
+def read_script(heading: str) -> str:
+    """The first shell block under a heading of the deployment guide."""
+    guide = (ROOT / "docs" / "guides" / "deploy.md").read_text()
+    return re.search(rf"(?s)\n###? {heading}\n.*?```sh\n(.*?)```", guide)[1]
 
 
-def read_commands(page: str, heading: str) -> list[list[str]]:
-    return [shlex.split(line) for line in read_script(page, heading).splitlines()]
+def read_commands(heading: str) -> list[list[str]]:
+    return [shlex.split(line) for line in read_script(heading).splitlines()]

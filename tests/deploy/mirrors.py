@@ -13,7 +13,7 @@ from tests.cli import argv
 
 from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES
 
-DOCS = (Path(__file__).parents[2] / "docs" / "surrealdb.md").read_text()
+DOCS = (Path(__file__).parents[2] / "docs" / "guides" / "surrealdb.md").read_text()
 SIMILAR_FACTS, SIMILAR_CODE, IMPACT = re.findall(r"```surql\n(.*?)```", DOCS, re.DOTALL)
 
 

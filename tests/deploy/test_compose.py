@@ -1,4 +1,4 @@
-"""The commands of docs/compose.md, run by Docker Compose on a podman socket of the test's own."""
+"""The commands of docs/guides/deploy.md, run by Docker Compose on a podman socket of the test's own."""
 
 import json
 import os
@@ -55,7 +55,7 @@ class ComposeProject:
         raise CommandFailed(f"docker compose {arguments} does not end")
 
     def follow_docs(self, heading: str) -> None:
-        _, created, _ = [self(*words[2:]) for words in read_commands("compose.md", heading)]
+        _, created, _ = [self(*words[2:]) for words in read_commands(heading)]
         for node in self.nodes.values():
             node.key = created.split()[0]
 
@@ -123,7 +123,7 @@ def test_the_file_builds_the_image_and_publishes_on_loopback_only(tmp_path: Path
 
 
 def test_three_commands_store_a_first_fact(compose: ComposeProject) -> None:
-    compose.follow_docs("One node")
+    compose.follow_docs("Compose")
 
     assert ["Invoices are sent on the 3rd"] == list_texts(compose.nodes["cortex"])
 

@@ -1,4 +1,4 @@
-"""The commands for a device in docs/containers.md, run by Docker Compose on a podman socket of the test's own."""
+"""The device commands of docs/guides/deploy.md, run by Docker Compose on a podman socket of the test's own."""
 
 import json
 import subprocess
@@ -47,7 +47,7 @@ def test_three_commands_store_a_first_fact_on_a_device(podman: Podman, edge_imag
         files = ["--env-file=/dev/null", f"--file={ROOT}/docker-compose.edge.yml", f"--file={compose.override}"]
         stack.callback(compose, *files, "down", "--volumes")
 
-        for words in read_commands("containers.md", "A device"):
+        for words in read_commands("A small device"):
             assert ["docker", "compose", "-f", "docker-compose.edge.yml"] == words[:4]
             compose(*files, *words[4:])
 

@@ -88,22 +88,24 @@ def test_all_pods_are_admitted_and_their_role_creates_the_secret_once(kubectl: K
         wait_for(f"the pods {components}", lambda: sorted(components) == sorted(kubectl("get", "pods", query).split()))
 
     def follow_docs(heading: str, lines: slice) -> None:
-        for _, *arguments in read_commands("kubernetes.md", heading)[lines]:
+        for _, *arguments in read_commands(heading)[lines]:
             kubectl(*arguments)
 
     def read_secret() -> bytes:
         return base64.b64decode(json.loads(kubectl("get", "secret/cortex-cluster", "--output=json"))["data"]["secret"])
 
     # Without a kubelet, the lines that enter a pod or wait for one cannot run.
-    for heading, lines in {"Install": slice(1), "Backup": slice(3), "Upgrade": slice(2), "Edge": slice(1, 3)}.items():
-        follow_docs(heading, lines)
+    follow_docs("Kubernetes", slice(1))
+    follow_docs("Nightly backups", slice(3))
+    follow_docs("Upgrade", slice(2))
+    follow_docs("Edge pod and metrics", slice(1, 3))
     wait_for_pods("node", "node", "node", "backup", "upgrade", "edge")
 
     assert [1, 0] == [create_secret_as(kubectl, account, tmp_path) for account in ("default", "cortex")]
     secret = read_secret()
 
     follow_docs("Restore", slice(4))
-    follow_docs("Install", slice(1))
+    follow_docs("Kubernetes", slice(1))
     wait_for_pods("node", "node", "node", "restore", "edge")
     assert 0 == create_secret_as(kubectl, "cortex", tmp_path)
     assert (64, secret) == (len(secret), read_secret())

@@ -57,7 +57,7 @@ def execute_with_retries(pods: PodRunner, name: str, command: list[str]) -> str:
 
 def store_first_fact(pods: PodRunner) -> None:
     """Run the `kubectl exec` lines of the docs."""
-    commands = [words[words.index("exec") + 1 :] for words in read_commands("kubernetes.md", "Install")[2:]]
+    commands = [words[words.index("exec") + 1 :] for words in read_commands("Kubernetes")[2:]]
     created, _ = [execute_with_retries(pods, name, command) for name, _, *command in commands]
     pods.key = created.split()[0]
     for node in pods.nodes.values():

@@ -96,7 +96,7 @@ def test_the_sdist_has_the_docs_and_the_files_for_deployment() -> None:
     with tarfile.open(build_package()["sdist"]) as sdist:
         names = {name.partition("/")[2] for name in sdist.getnames()}
 
-    assert {"LICENSE", "docs/systemd.md", "deploy/systemd/cortex.service"} <= names
+    assert {"LICENSE", "docs/guides/deploy.md", "deploy/systemd/cortex.service"} <= names
 
 
 def test_every_part_of_the_installed_wheel_works() -> None:

@@ -1,4 +1,4 @@
-"""Encrypted backups and exports in a folder and in a real S3 server, as docs/backups.md describes them."""
+"""Encrypted backups and exports in a folder and in a real S3 server, as docs/guides/backups.md describes them."""
 
 import errno
 import os
@@ -374,8 +374,8 @@ def test_callers_of_a_node_choose_no_place_and_store_their_exports_themselves(pr
 
 
 def test_the_script_of_the_manual_opens_a_backup_without_cortex(folder):
-    manual = (Path(__file__).parents[2] / "docs" / "backups.md").read_text()
-    (script,) = re.findall(r"```python\n(.*?)```", manual, re.DOTALL)
+    manual = (Path(__file__).parents[2] / "docs" / "reference" / "stored-formats.md").read_text()
+    (script,) = re.findall(r"```python\n(.*?)```", manual.partition("## Encrypted backups")[2], re.DOTALL)
 
     subprocess.run([sys.executable, "-c", script, succeed(f"backup {folder}")["path"]], check=True)
 

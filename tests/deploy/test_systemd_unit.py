@@ -1,4 +1,4 @@
-"""The commands of docs/systemd.md, run under a systemd that has its own root, processes and network."""
+"""The commands of docs/guides/deploy.md, run under a systemd that has its own root, processes and network."""
 
 import json
 import os
@@ -60,7 +60,7 @@ def shell(cgroup: Path, tmp_path: Path) -> Iterator[Shell]:
     join_cgroup = ["sh", "-ec", 'echo $$ >"$0/cgroup.procs"; exec "$@"', cgroup]
     isolate = ["setpriv", "--pdeathsig", "KILL", "unshare", *NAMESPACES, "--kill-child"]
     boot = ["sh", Path(__file__).with_name("boot_systemd.sh"), tmp_path, *shared]
-    define_cortex = read_script("systemd.md", "Run commands")
+    define_cortex = read_script("Run commands")
 
     def find_systemd() -> str:
         assert unshare.poll() is None, "systemd did not boot"
@@ -99,11 +99,11 @@ def start_hub(shell: Shell) -> str:
 
 
 def test_the_service_is_confined_syncs_with_its_hub_and_survives_a_crash(shell: Shell) -> None:
-    shell(read_script("systemd.md", "Start"))
+    shell(read_script("Start the service"))
     key = json.loads(shell("cortex key create --name me --scopes admin --json"))["secret"]
     if HAS_MODEL:
         shell("cache=~cortex/.cache; mkdir -p $cache/cortex; cp -r models $cache/cortex; chown -R cortex: $cache")
-    shell(f"HUB={HUB} KEY={start_hub(shell)}\n" + read_script("systemd.md", "Make it a device"))
+    shell(f"HUB={HUB} KEY={start_hub(shell)}\n" + read_script("Make it a device"))
     query = "when+do+we+bill+customers" if HAS_MODEL else "invoices"
     search = f"curl -s -H 'Authorization: Bearer {key}' '{SERVICE}/v1/search?project=billing&query={query}' || true"
 

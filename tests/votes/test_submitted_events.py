@@ -381,9 +381,9 @@ def test_junk_is_refused_and_nothing_is_stored(remote: Remote, data: st.DataObje
 
 
 def test_the_example_of_the_document_gives_the_bytes_that_are_signed_here() -> None:
-    text = (Path(__file__).parents[2] / "docs" / "agents.md").read_text()
+    text = (Path(__file__).parents[2] / "docs" / "reference" / "stored-formats.md").read_text()
     example = text.partition("```python\n")[2].partition("```")[0]
-    printed = text.rpartition("```\n{")[2].partition("```")[0]
+    printed = text.rpartition("```text\n{")[2].partition("```")[0]
 
     done = subprocess.run([sys.executable, "-c", example], capture_output=True, check=True, text=True)
 

@@ -1,0 +1,2 @@
+cortex init
+cortex store "Invoices are sent on the 3rd"
