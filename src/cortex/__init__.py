@@ -1,16 +1,16 @@
-"""Cortex: memory that AI agents share and anyone can check.
+"""Cortex: shared, verifiable memory for AI agents.
 
     async with cortex.Cortex("memory.db") as memory:
         fact = await memory.store("Invoices are sent on the 3rd", project="billing")
         hits = await memory.search("when do invoices go out", project="billing")
 
-`cortex.open(...)` is the same for scripts and notebooks, without await. Names load when first used, so that importing
-the package costs nothing.
+`cortex.open(...)` is the synchronous equivalent, for scripts and notebooks. Names are imported on first use, so
+importing the package is fast.
 """
 
 from cortex.base import aliases
 
-TYPE_CHECKING = False  # importing `typing` for it would take half as long as starting Python
+TYPE_CHECKING = False  # Importing this from `typing` would add half of Python's start-up time.
 if TYPE_CHECKING:
     from typing import Any
 

@@ -1,4 +1,4 @@
-"""The one place that wires things together: settings to an open application that runs requests."""
+"""The application factory, which turns settings into an open `App` that runs requests."""
 
 import logging
 import re
@@ -32,44 +32,44 @@ if TYPE_CHECKING:
     from cortex.ops.cluster.membership import MembershipCommands
     from cortex.retrieval.embed.embedder import Embedder
 
-# SQLite's cache for each connection on a small device.
+# SQLite's page cache for each connection on a small device.
 SMALL_PAGES_KIB = 1_000
 
 R = TypeVar("R", bound=Struct)
 
-# Where nobody set up logging, Python would print what is logged on standard error, among what people read there.
+# Without a handler, Python would print log records to standard error, mixed with the command's own messages.
 logging.getLogger("cortex").addHandler(logging.NullHandler())
 
-_NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9._@-]+")
+_INVALID_NAME_CHARS = re.compile(r"[^A-Za-z0-9._@-]+")
 
 
 class App:
-    """An open Cortex: `call` runs any request. Made by `open_app`, ended by `close`."""
+    """An open Cortex instance. Create it with `open_app`, run requests with `call`, and end it with `close`."""
 
     def __init__(self, context: Context) -> None:
         self.context = context
         self.renames: RenameWatcher | None = None
 
     def current_context(self) -> Context:
-        """The application's own context, in the project's new name if that has followed its folder."""
+        """Return the application's context, with the project's new name if its folder was renamed."""
         caller = self.context.caller
         if self.renames is not None and (project := self.renames.follow(caller.project)) != caller.project:
             self.context = replace(self.context, caller=replace(caller, project=project))
         return self.context
 
     async def call(self, request: Request[R], *, context: Context | None = None) -> R:
-        """Run the operation that `request` belongs to; `context` stands in for the application's own."""
+        """Run the operation for `request`. `context`, if given, replaces the application's own."""
         return cast("R", await invoke_request(context or self.current_context(), request))
 
     def close(self) -> None:
-        """Finish what is queued and close the file."""
+        """Finish the queued work and close the database."""
         self.context.sync.close()
         self.context.private.close()
         for end in self.context.ending:
             end()
         self.context.semantic_index.close()
         self.context.database.close()
-        # Last, since it may wait for somebody else: nothing of the file is open by then.
+        # Alerts are closed last because they may wait for a webhook, and the database should not stay open meanwhile.
         self.context.alerts.close()
 
 
@@ -82,9 +82,9 @@ def open_app(
     progress: Progress = silent,
     embedder: "Embedder | None" = None,
 ) -> App:
-    """Open the file that `settings` name, making it if need be, for a caller in the folder `cwd`.
+    """Open the configured database for a caller in the folder `cwd`, creating it if needed.
 
-    `embedder` is used instead of what the settings choose.
+    `embedder` overrides the configured embedder.
     """
     database = Database.open(
         settings.db,
@@ -104,23 +104,23 @@ def open_app(
 
 
 def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) -> App:
-    """Open the private file of a client of a node, creating it if need be."""
+    """Open the local private database of a server's client, creating it if needed."""
     project = default_project(settings, cwd)
     return open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
 
 
 def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex) -> App:
-    """The private file beside an open shared one. They share the embedder, so that the model is loaded once."""
-    own = settings.for_private_file()
+    """Open the private database next to an open shared one. Both use one embedder, so the model loads once."""
+    private_settings = settings.for_private_file()
     database = Database.open(
-        own.db,
+        private_settings.db,
         create=True,
-        readers=own.readers,
-        batch_ops=own.batch_size,
-        busy_timeout_ms=own.busy_timeout_ms,
+        readers=private_settings.readers,
+        batch_ops=private_settings.batch_size,
+        busy_timeout_ms=private_settings.busy_timeout_ms,
         pages_kib=SMALL_PAGES_KIB,
     )
-    app = app_on(database, own, caller, embedder_handle=shared.embedder)
+    app = app_on(database, private_settings, caller, embedder_handle=shared.embedder)
     app.context.semantic_index.link_across(shared)
     return app
 
@@ -134,27 +134,30 @@ def app_on(
     embedder: "Embedder | None" = None,
     embedder_handle: EmbedderHandle | None = None,
 ) -> App:
-    """An application on a file that is open already; it closes the file."""
+    """Create an application for an open database. Closing the application closes the database."""
     key = NodeKey(settings.node_key_path)
-    # A command ends soon: what it leaves pending is done by a search, by `cortex embed` or by a process that stays.
+    # A command exits soon, so it does not embed in the background. A later search, `cortex embed` or a long-running
+    # process embeds the pending facts.
     handle = embedder_handle or EmbedderHandle(settings, embedder)
     semantic_index = SemanticIndex(
         database, handle, settings.home, background=not caller.alone, sidecar_from=settings.vectors_sidecar_from
     )
     answers = AnswerCache(database, settings.query_cache_size, settings.cache_ttl)
 
-    def shed() -> None:
+    def clear_caches() -> None:
         answers.clear()
         handle.forget_queries()
 
-    # A command has a process of its own, which ends soon. A node, on which many depend, refuses to grow before the disk
-    # is full; elsewhere whoever stores is told by SQLite.
+    # A command exits soon, so it needs no memory limit. Only a server watches the disk, because many clients depend on
+    # it: it refuses writes before the disk is full. Other callers get SQLite's error.
     resource_guard = ResourceGuard(
-        settings.db.parent if caller.face == "node" else None, 0 if caller.alone else settings.max_memory_mb, shed
+        settings.db.parent if caller.face == "node" else None,
+        0 if caller.alone else settings.max_memory_mb,
+        clear_caches,
     )
     semantic_index.hindered = lambda: resource_guard.tight
     semantic_index.links_before_reads = caller.face != "node"
-    # A client's hooks cannot link, and next to embedding a fact, linking it at once adds little.
+    # Hooks cannot link facts, so the MCP server links them at once. That costs little compared with embedding.
     semantic_index.linking.is_eager = lambda: caller.face == "mcp" and handle.loaded
     context = Context(
         database=database,
@@ -221,7 +224,7 @@ def _load_membership() -> "MembershipCommands":
 
 
 def without_file(settings: Settings, cwd: Path | None = None) -> Context:
-    """The context of an operation that touches no database, so that none has to be there."""
+    """Create the context for an operation that needs no database."""
     absent: Any = None
     return Context(
         database=absent,
@@ -239,10 +242,10 @@ def without_file(settings: Settings, cwd: Path | None = None) -> Context:
 
 
 def actor_of(settings: Settings) -> str:
-    """The name written on changes where no client says its own."""
+    """Return the author name that is recorded on changes if the client supplies none."""
     return settings.agent or actor_name(machine.user_name())
 
 
 def actor_name(raw: str) -> str:
-    """A name as the ledger takes it, made from what a client or the system calls itself."""
-    return _NOT_IN_NAMES.sub("-", raw).strip("-")[: limits.AGENT_CHARS_MAX] or "unknown"
+    """Turn a client's or user's name into an author name that the ledger accepts."""
+    return _INVALID_NAME_CHARS.sub("-", raw).strip("-")[: limits.AGENT_CHARS_MAX] or "unknown"

@@ -1,4 +1,4 @@
-"""`CortexEngine`: the Python interface of CORTEX 4 on today's operations. New programs use `cortex.Cortex`."""
+"""`CortexEngine`, the Python API of CORTEX 4, for compatibility. New programs use `cortex.Cortex`."""
 
 import asyncio
 import threading
@@ -47,13 +47,17 @@ class EngineRecord(dict[str, Any]):
 
 
 class _CallStyle:
-    """Whether the last blocking call was run as a coroutine. `None` cannot pass for one, so it follows that call."""
+    """A flag for whether the last blocking call was run as a coroutine.
+
+    `None` cannot act as a coroutine, so a call without a result returns a stand-in only if the previous call was
+    awaited.
+    """
 
     awaited = False
 
 
 class _Result(Coroutine[Any, Any, Any]):
-    """Lets the result of a blocking call pass for a finished coroutine, so `asyncio.run(engine.store(…))` works."""
+    """A mixin that lets a blocking call's result act as a finished coroutine, for `asyncio.run(engine.store(…))`."""
 
     plain: Any = None
     style: _CallStyle
@@ -66,7 +70,7 @@ class _Result(Coroutine[Any, Any, Any]):
         raise error
 
     def close(self) -> None:
-        """Nothing is running."""
+        """Do nothing, because the call has already finished."""
 
     def __await__(self) -> Generator[Any, None, Any]:
         yield from ()
@@ -85,12 +89,12 @@ class _NoResult(_Result):
 _RESULT_TYPES = {kind: type(kind.__name__, (kind, _Result), {}) for kind in (int, float, list, EngineRecord)}
 
 
-def _sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> Callable[..., Any]:
-    """The method as a coroutine inside an event loop, and as a blocking call outside of one."""
+def _make_sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> Callable[..., Any]:
+    """Wrap a method so that it is a coroutine inside an event loop, and a blocking call outside of one."""
 
     def call(engine: "CortexEngine", *arguments: Any, **named: Any) -> Any:
         style = engine.call_style
-        if _in_event_loop():
+        if _is_in_event_loop():
             return asyncio.to_thread(method, engine, *arguments, **named)
         plain = method(engine, *arguments, **named)
         was_awaited, style.awaited = style.awaited, False
@@ -104,7 +108,7 @@ def _sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> Calla
     return call
 
 
-def _in_event_loop() -> bool:
+def _is_in_event_loop() -> bool:
     try:
         asyncio.get_running_loop()
     except RuntimeError:
@@ -113,28 +117,31 @@ def _in_event_loop() -> bool:
 
 
 class CortexEngine:
-    """A memory file, opened on first use. Without `auto_embed` no model is loaded and search goes by words.
+    """A database, opened on first use. With `auto_embed=False`, no model is loaded and search is full-text only.
 
-    Methods ending in `_sync` always block. Those without are awaited inside an event loop and block outside of one.
+    Methods ending in `_sync` always block. The others are awaited inside an event loop, and block outside of one.
     """
 
     def __init__(self, db_path: str | Path | None = None, auto_embed: bool = True) -> None:
         flags = {"db": db_path, "embedder_kind": None if auto_embed else "none"}
         self._settings = settings.load(flags={name: value for name, value in flags.items() if value is not None})
         if self._settings.url is not None:
-            raise Invalid("the settings name a node, and CortexEngine opens a file", "give db_path, or use Cortex")
+            raise Invalid(
+                "CortexEngine cannot connect to a server, but the setting url is set",
+                "pass db_path, or use cortex.Cortex",
+            )
         self.call_style = _CallStyle()
         self._lock = threading.Lock()
         self._run: Callable[..., Any] | None = None
         self._resources = ExitStack()
-        weakref.finalize(self, self._resources.close)  # earlier programs often end without `close`
+        weakref.finalize(self, self._resources.close)  # CORTEX 4 programs often exit without `close`
 
     def init_db_sync(self) -> None:
-        """Open the file, making it if it is missing. A file of CORTEX 4 needs `cortex migrate` first."""
+        """Open the database, creating it if it is missing. A CORTEX 4 database needs `cortex migrate` first."""
         self._open()
 
     def close_sync(self) -> None:
-        """Close the file; the next call opens it again."""
+        """Close the database. The next call opens it again."""
         with self._lock:
             self._run = None
             self._resources.close()
@@ -147,7 +154,7 @@ class CortexEngine:
         return self._store([_build_fact(project, content, *arguments, **named)])[0]
 
     def store_many_sync(self, facts: Iterable[Mapping[str, Any]]) -> list[int]:
-        """Store facts given as dicts of the arguments of `store`, in one transaction for every 1,000."""
+        """Store facts, each a dict of the arguments of `store`, in one transaction per 1,000 facts."""
         new = [_build_fact(**{"project": "", "content": "", **fact}) for fact in facts]
         if not new:
             raise ValueError("the list of facts is empty")
@@ -157,14 +164,14 @@ class CortexEngine:
     def search_sync(
         self, query: str, project: str | None = None, top_k: int = 5, as_of: str | datetime | None = None
     ) -> list[EngineRecord]:
-        """The best hits, each with its `score`; in every project unless one is given."""
+        """Return the best hits, each with its `score`. Without `project`, search all projects."""
         request = SearchFacts(
             query=query, project=project or None, all_projects=not project, top_k=top_k, as_of=_read_time(as_of)
         )
         return [EngineRecord(_build_record(hit.fact), score=hit.score) for hit in self._call(request).hits]
 
     def recall_sync(self, project: str, limit: int | None = None, offset: int = 0) -> list[EngineRecord]:
-        """The facts of a project that hold now, by consensus score and then newest first."""
+        """Return the current facts of a project, ordered by consensus score and then newest first."""
         page = self._call(ListFacts(project=project, limit=limits.PAGE_MAX))
         facts = list(page.facts)
         while page.next is not None:
@@ -174,24 +181,24 @@ class CortexEngine:
         return [_build_record(fact) for fact in facts[offset:][:limit]]
 
     def get_fact_sync(self, fact_id: int | str) -> EngineRecord | None:
-        """A fact by its number or its id; None if there is none."""
+        """Return a fact by its number or id, or None if it does not exist."""
         try:
-            return _build_record(self._call(ShowFact(id=_name_fact(fact_id))))
+            return _build_record(self._call(ShowFact(id=_format_fact_reference(fact_id))))
         except NotFound:
             return None
 
     def vote_sync(self, fact_id: int | str, agent: str, value: Literal[1, -1, 0]) -> float:
         """Vote as `agent` and return the fact's new consensus score."""
-        return float(self._call(CastVote(id=_name_fact(fact_id), vote=value, agent=agent)).consensus_score)
+        return float(self._call(CastVote(id=_format_fact_reference(fact_id), vote=value, agent=agent)).consensus_score)
 
-    init_db = _sync_or_async(init_db_sync, returns=False)
-    close = _sync_or_async(close_sync, returns=False)
-    store = _sync_or_async(store_sync)
-    store_many = _sync_or_async(store_many_sync)
-    search = _sync_or_async(search_sync)
-    recall = _sync_or_async(recall_sync)
-    get_fact = _sync_or_async(get_fact_sync)
-    vote = _sync_or_async(vote_sync)
+    init_db = _make_sync_or_async(init_db_sync, returns=False)
+    close = _make_sync_or_async(close_sync, returns=False)
+    store = _make_sync_or_async(store_sync)
+    store_many = _make_sync_or_async(store_many_sync)
+    search = _make_sync_or_async(search_sync)
+    recall = _make_sync_or_async(recall_sync)
+    get_fact = _make_sync_or_async(get_fact_sync)
+    vote = _make_sync_or_async(vote_sync)
 
     def __enter__(self) -> Self:
         self.init_db_sync()
@@ -220,7 +227,7 @@ class CortexEngine:
         try:
             return cast("R", run(request))
         except Invalid as error:
-            raise ValueError(str(error)) from error  # what earlier programs catch
+            raise ValueError(str(error)) from error  # CORTEX 4 programs catch ValueError
 
     def _store(self, facts: list[NewFact]) -> list[int]:
         return [number_of(fact) for fact in self._call(StoreFacts(facts=facts)).facts]
@@ -251,7 +258,7 @@ def _build_fact(
         source=source or None,
         meta=dict(meta) if meta else None,
         valid_from=_read_time(valid_from),
-        replaces=[_name_fact(one) for one in ([replaces] if isinstance(replaces, int | str) else replaces)],
+        replaces=[_format_fact_reference(one) for one in ([replaces] if isinstance(replaces, int | str) else replaces)],
     )
 
 
@@ -278,10 +285,10 @@ def _build_record(fact: Fact) -> EngineRecord:
     )
 
 
-def _name_fact(fact_id: int | str) -> str:
+def _format_fact_reference(fact_id: int | str) -> str:
     return f"#{fact_id}" if isinstance(fact_id, int) or (fact_id.isdecimal() and len(fact_id) != 8) else fact_id
 
 
 def _read_time(time: str | datetime | None) -> Any:
-    """Times without an offset were UTC. What is no time is passed on, for the operation to refuse."""
+    """Parse a time, as UTC if it has no offset, like CORTEX 4. Pass invalid values on for the operation to reject."""
     return cortex4_facts.instant(time.isoformat() if isinstance(time, datetime) else time) or time

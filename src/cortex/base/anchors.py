@@ -1,4 +1,4 @@
-"""The values that tie a fact to code. The memory stores them and code memory checks them, so they lie below both."""
+"""Anchor types, which link a fact to code. They are in `base` because both memory and code memory use them."""
 
 from typing import Annotated, Literal, TypeAlias
 
@@ -17,7 +17,7 @@ _Text = Annotated[str, Meta(pattern=r"\A[^\x00]*\Z", max_length=4096)]
 
 
 class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A unit as it was when a fact cited it. `name` is its qualified name, and empty for a whole file."""
+    """A symbol as it was when a fact cited it. `name` is its qualified name, or empty for a whole file."""
 
     workspace: _Text
     path: _Text
@@ -26,7 +26,7 @@ class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     body_hash: _Text
     blob: _ObjectId
     commit: _ObjectId | None = None
-    # Whether it was found in the fact's text.
+    # True if the anchor was inferred from the fact's text.
     inferred: bool = False
     # Unlike `body_hash`, it ignores comments and formatting. Older records and files that are not parsed have none.
     code_hash: _Text | None = None
@@ -37,7 +37,7 @@ class AnchorRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Anchor(Struct, frozen=True, kw_only=True):
-    """A unit that a fact cites, as it is in `tree` now."""
+    """A symbol that a fact cites, as it is in `tree` now."""
 
     path: str
     name: str
@@ -56,20 +56,20 @@ class Anchor(Struct, frozen=True, kw_only=True):
 
     @property
     def is_outdated(self) -> bool:
-        """Whether the fact may no longer hold."""
+        """True if the cited code changed or was deleted, so the fact may no longer hold."""
         return self.state in ("stale", "gone")
 
     def describe(self) -> str:
-        """One line: `stale at billing.py:charge, was cart.py:pay`."""
+        """Return one line, such as `stale at billing.py:charge, was cart.py:pay`."""
         origin = f", was {label(self.moved_from, _ADDRESS_CHARS_MAX)}" if self.moved_from else ""
         preposition = {"moved": "to", "gone": "from"}.get(self.state, "at")
         return f"{self.state} {preposition} {label(self.address, _ADDRESS_CHARS_MAX)}{origin}"
 
 
 class CodeFact(Struct, frozen=True, kw_only=True):
-    """A fact that is shown beside the code that it cites. `text` is its quoted line.
+    """A fact that is shown with the code that it cites. `text` is its quoted line.
 
-    `later` has the ids of later facts on the same subject, which precede it and need not cite any code.
+    `later` has the ids of newer facts on the same subject. They are shown before this one, and need not cite any code.
     """
 
     id: str
@@ -80,19 +80,19 @@ class CodeFact(Struct, frozen=True, kw_only=True):
 
 
 def format_address(path: str, name: str) -> str:
-    """`path:name`, as every question about code accepts it."""
+    """Return `path:name`, the address format that all code queries accept."""
     return f"{path}:{name}" if name else path
 
 
 def leave_unchecked(record: AnchorRecord, reason: str) -> Anchor:
-    """The anchor of a record that could not be compared with any code."""
+    """Return the anchor for a record that could not be compared with any code."""
     return Anchor(path=record.path, name=record.name, state="unchecked", reason=reason)
 
 
 def lies_within(address: str, place: str) -> bool:
-    """Whether an address is `place` or a part of it. A place is a folder, a file, an address or a unit's name.
+    """Check whether an address is `place` or is inside it. `place` is a folder, file, address or symbol name.
 
-    Its leading folders and classes may be left out, unless it begins with a slash.
+    The leading folders and classes of `place` may be omitted, unless it begins with a slash.
     """
     path, _, name = address.partition(":")
     wanted_path, _, wanted_name = place.removeprefix("./").strip("/").partition(":")

@@ -37,12 +37,11 @@ class SocketChannel:
             raise
 
     def send_bytes(self, data: bytes) -> None:
-        """Send one message."""
         self._socket.settimeout(None)
         self._socket.sendall(len(data).to_bytes(_HEADER_BYTES) + data)
 
     def poll(self, seconds: float) -> bool:
-        """Wait until a whole message or the end of the connection has arrived. False after `seconds` of silence."""
+        """Wait for a complete message or the end of the connection. Return False after `seconds` without data."""
         try:
             self._fill(seconds)
         except TimeoutError:
@@ -58,11 +57,10 @@ class SocketChannel:
         return message
 
     def close(self) -> None:
-        """Close the connection."""
         self._socket.close()
 
     def _fill(self, seconds: float | None) -> int | None:
-        """Read until the next message is complete, and return where it ends. None if the connection ends first."""
+        """Read until the next message is complete, and return its end offset, or None if the connection closes."""
         self._socket.settimeout(seconds)
         while len(self._received) < (end := _HEADER_BYTES + int.from_bytes(self._received[:_HEADER_BYTES])):
             if not (data := self._socket.recv(_READ_BYTES)):
@@ -72,27 +70,27 @@ class SocketChannel:
 
 
 def abbreviate(path: str) -> str:
-    """A short checksum of a path, for use in a file name."""
+    """Return a short checksum of a path, for use in a file name."""
     return f"{zlib.crc32(os.fsencode(path)):08x}"
 
 
 def locate_resident(home: str) -> tuple[str, str, str]:
-    """The folder of the resident process's files, the home that it serves, and the name of this installation."""
+    """Return the resident process's folder, the Cortex home that it serves, and this installation's name."""
     home = os.path.realpath(home)
     # Two environments may share one checkout, and differ in their Python or their libraries.
     return os.path.join(home, ".resident"), home, PACKAGE + os.path.realpath(sys.prefix)
 
 
 def name_files(folder: str, place: str, installation: str) -> str:
-    """The path of a background process's files, without a suffix.
+    """Return the path of a background process's files, without a suffix.
 
-    The place is part of the name, so that a copy of the folder does not lead to the process of the original.
+    The name includes a hash of `place`, so a copy of the folder does not connect to the original's process.
     """
     return os.path.join(folder, f"{abbreviate(place)}-{abbreviate(installation)}")
 
 
 def read_address(address_file: "str | os.PathLike[str]") -> str | None:
-    """The socket or pipe that a background process has published; None if it has not."""
+    """Return the socket or pipe address that a background process has published, or None."""
     try:
         with open(address_file, "rb") as file:
             return os.fsdecode(file.read()) or None
@@ -101,7 +99,7 @@ def read_address(address_file: "str | os.PathLike[str]") -> str | None:
 
 
 def connect(address_file: "str | os.PathLike[str]") -> "Channel | None":
-    """Connect to a background process; None if none listens. Raises OSError where sockets are not allowed."""
+    """Connect to a background process, or return None if none is listening. Raises OSError if sockets are denied."""
     address = read_address(address_file)
     if address is None or "\0" in address:
         return None

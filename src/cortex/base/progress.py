@@ -1,10 +1,10 @@
-"""How long work tells how far it got."""
+"""The progress callback for long-running work."""
 
 from collections.abc import Callable
 
-# done, total (0 when unknown), and what is being counted.
+# Called with the number done, the total (0 if unknown), and a label for the items.
 Progress = Callable[[int, int, str], None]
 
 
 def silent(_done: int, _total: int, _label: str) -> None:
-    """Progress that nobody watches."""
+    """Do nothing. This is the default progress callback."""

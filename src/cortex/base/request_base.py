@@ -1,4 +1,4 @@
-"""The base of all requests, apart from the operations so that the code worker can decode requests without them."""
+"""The base class of requests. It is separate from the operations so that the code worker need not import them."""
 
 from datetime import date
 from typing import Generic, Literal, TypeVar
@@ -10,10 +10,11 @@ from cortex.errors import Invalid
 
 R = TypeVar("R", bound=Struct)
 
-# What a command does with the database file: creates it if it is missing, requires it, or never opens it.
-# "beside" does not open it either, but uses the files next to it, so the request goes to a node if one is named.
+# How a command uses the database: "made" creates it if it is missing, "needed" requires it, and "unused" never opens
+# it. "beside" uses only the files next to the database, so the request still goes to the server if one is configured.
 FileUse = Literal["made", "needed", "unused", "beside"]
-# local: this machine only; gossip: facts, in any order; consensus: one order for all; home: the workspace's node.
+# The ordering that a request needs in a cluster. "local": this machine only. "gossip": facts, in any order.
+# "consensus": one order for all nodes. "home": the node that holds the workspace.
 Order = Literal["local", "gossip", "consensus", "home"]
 
 
@@ -21,10 +22,10 @@ class Request(Struct, Generic[R], frozen=True, kw_only=True, forbid_unknown_fiel
     """The base of every request, generic in its response."""
 
     def check(self) -> None:
-        """Raise Invalid or TooLarge for what the field types alone do not say."""
+        """Raise Invalid or TooLarge if the request breaks a constraint that its field types cannot express."""
 
     def opens(self, usual: "FileUse") -> "FileUse":
-        """What this request does with the database file, where its operation's `usual` use is not it."""
+        """Return how this request uses the database. `usual` is its operation's default."""
         return usual
 
 
@@ -35,7 +36,7 @@ class Instant(str):
     """
 
     __slots__ = ("relative",)
-    # The text that was decoded, if its meaning depends on the clock: "7d", "today".
+    # The original text, if its meaning depends on the clock, such as "7d" or "today".
     relative: str
 
     @staticmethod
@@ -51,7 +52,6 @@ class LastInstant(Instant):
 
     @staticmethod
     def resolve(text: str, now: str) -> str:
-        """Return the stored form of a time. Raises Invalid."""
         start, end = times.read_span(text, now)
         return start if start == end else times.later(end, seconds=-1e-6)
 
@@ -63,21 +63,20 @@ class Deadline(Instant):
 
     @staticmethod
     def resolve(text: str, now: str) -> str:
-        """Return the stored form of a time. Raises Invalid."""
         return times.read_span(text, now, ahead=True)[1]
 
 
-def decode_custom(kind: type, given: object) -> object:
-    """How msgspec reads the types of requests that are ours."""
+def decode_custom(kind: type, value: object) -> object:
+    """Decode Cortex's own request types. This is msgspec's `dec_hook`."""
     if issubclass(kind, Instant):
-        if isinstance(given, str | date):
+        if isinstance(value, str | date):
             try:
-                return _decode_time(kind, given if isinstance(given, str) else given.isoformat())
+                return _decode_time(kind, value if isinstance(value, str) else value.isoformat())
             except Invalid as error:
-                # msgspec lets only these two through with the field's place; what we said is their cause.
+                # msgspec adds the field's path only to ValueError and TypeError. Our own error is kept as the cause.
                 raise ValueError(error.message) from error
         raise TypeError("Expected `datetime`")
-    raise TypeError(f"{kind} has no reader")
+    raise TypeError(f"cannot decode the type {kind}")
 
 
 def _decode_time(kind: type[Instant], text: str) -> Instant:
@@ -89,13 +88,13 @@ def _decode_time(kind: type[Instant], text: str) -> Instant:
     return instant
 
 
-def encode_as_typed(given: object) -> object:
-    """As `encode_custom`, but "7d" stays "7d", so that a request compares equal when it is sent again."""
-    return getattr(given, "relative", None) or encode_custom(given)
+def encode_as_typed(value: object) -> object:
+    """Encode like `encode_custom`, but keep "7d" as "7d", so that a request compares equal when it is sent again."""
+    return getattr(value, "relative", None) or encode_custom(value)
 
 
-def encode_custom(given: object) -> object:
-    """The plain value of the types of requests that are ours."""
-    if isinstance(given, Instant):
-        return str(given)
-    raise TypeError(f"{type(given)} has no plain value")
+def encode_custom(value: object) -> object:
+    """Encode Cortex's own request types. This is msgspec's `enc_hook`."""
+    if isinstance(value, Instant):
+        return str(value)
+    raise TypeError(f"cannot encode the type {type(value)}")

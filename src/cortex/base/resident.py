@@ -1,4 +1,4 @@
-"""The resident process as other processes see it: whether to use it, and how to start, find and stop it."""
+"""Functions with which other processes find, start and stop the resident process, and decide whether to use it."""
 
 import os
 import sys
@@ -16,33 +16,33 @@ from cortex.errors import Unavailable
 if TYPE_CHECKING:
     from cortex.settings import Settings
 
-# Where the process cannot listen, or is killed with each command as in some sandboxes, starting it is a waste.
-# So it is started this often within the window, not counting the starts that succeeded.
+# In some sandboxes the process cannot listen, or is killed after each command, so starting it is wasted work. Failed
+# starts are therefore limited to this many within the window.
 STARTS_MAX = 3
 STARTS_WINDOW_SECONDS = 300
-# How long a new process may take to get its lock.
+# The time that a new process has to acquire its lock.
 STARTING_SECONDS = 10
-# The process waits for a store that is under way, and that may wait for the database's lock.
+# Stopping waits for a running store, which may itself wait for the database's lock.
 STOP_SECONDS = 40
 OPEN_FILES_MIN = 1_024
 _POLL_SECONDS = 0.02
 
 
 def locate_files(home: Path) -> DaemonFiles:
-    """The files of this installation's resident process for a home."""
+    """Return the files of this installation's resident process for a Cortex home."""
     folder, place, installation = channel.locate_resident(str(home))
     return DaemonFiles(Path(folder), place, installation, title="the resident process", log_name="resident.log")
 
 
 def is_enabled(settings: "Settings") -> bool:
-    """Whether the setting `resident` allows the process here."""
+    """Check whether the `resident` setting allows the process in this environment."""
     if settings.resident == "auto":
         return settings.edge_mode == "off" and invocation.ENVIRON.get("CI", "").lower() in ("", "0", "false")
     return settings.resident == "on"
 
 
 def admit(settings: "Settings") -> None:
-    """In the resident process, accept the running command for its memory, or raise RunLocally."""
+    """In the resident process, accept the current command if its settings can be served, or raise RunLocally."""
     current = invocation.CURRENT.get()
     if current.is_forwarded:
         if not (paths := _list_served_files(settings)):
@@ -57,11 +57,11 @@ def start_if_wanted(settings: "Settings") -> None:
 
 
 def start(settings: "Settings", *, may_spawn: bool = True) -> bool:
-    """Start the process unless it runs or `may_spawn` is false, and return at once. False if none runs or starts."""
+    """Start the process unless it runs or `may_spawn` is false. Return at once, False if none runs or starts."""
     files = locate_files(settings.home)
     with suppress(OSError, Unavailable):  # as in a sandbox; everything works without the process
         if os.name == "posix" and (status := stat_or_none(settings.home)) and status.st_uid != os.geteuid():
-            return False  # under sudo, the owner could no longer use its files
+            return False  # Under sudo, the new files would be unusable for the owner of the Cortex home.
         with files.open_file(files.starting_lock) as handle, file_lock.try_lock(handle) as is_ours:
             if not is_ours or files.is_running() or _is_starting(files, starts := _list_starts(files)):
                 return True
@@ -74,7 +74,7 @@ def start(settings: "Settings", *, may_spawn: bool = True) -> bool:
 
 
 def find_pid(home: Path) -> int | None:
-    """The id of this installation's resident process; None unless it is ready for commands."""
+    """Return the pid of this installation's resident process, or None if it is not ready for commands."""
     files = locate_files(home)
     with suppress(OSError, ValueError):
         return int(files.listening_lock.read_bytes()) if files.is_running() else None
@@ -82,8 +82,8 @@ def find_pid(home: Path) -> int | None:
 
 
 def stop(home: Path, seconds: float = STOP_SECONDS) -> list[int]:
-    """End the resident processes of all installations, and return their ids. Raises OSError, TimedOut."""
-    from cortex.base.system.daemon.launch import stop_processes  # a hook has no time to import it
+    """Stop the resident processes of all installations, and return their pids. Raises OSError or TimedOut."""
+    from cortex.base.system.daemon.launch import stop_processes  # too slow to import in a hook
 
     return stop_processes(locate_files(home), seconds)
 
@@ -91,7 +91,7 @@ def stop(home: Path, seconds: float = STOP_SECONDS) -> list[int]:
 def await_start(home: Path) -> None:
     """Wait until a process that is starting can be reached, so that it can be stopped."""
     files, deadline = locate_files(home), time.monotonic() + STARTING_SECONDS
-    with suppress(OSError):  # none was ever started
+    with suppress(OSError):  # no process was ever started
         while time.monotonic() < deadline and (_is_starting(files, _list_starts(files)) or files.is_running()):
             if (connection := channel.connect(files.address)) is not None:
                 connection.close()
@@ -100,27 +100,27 @@ def await_start(home: Path) -> None:
 
 
 def dismiss(home: Path) -> None:
-    """Make the resident processes unreachable without connecting to them. They notice that and end."""
+    """Delete the resident processes' address files, without connecting. The processes notice that and exit."""
     for address_file in locate_files(home).list_addresses():
-        with suppress(OSError):  # the home cannot be written, so this process has never used them
+        with suppress(OSError):  # A read-only home means that this process never used a resident process.
             address_file.unlink()
 
 
 def _list_served_files(settings: "Settings") -> list[Path]:
-    """The files that a client must be able to write; none if the resident process does not serve these settings.
+    """Return the files that a client must be able to write, or [] if these settings cannot be served.
 
-    It does not call other machines, where the proxies and certificates of each client would count.
+    The resident process never calls other machines, because that would need each client's proxies and certificates.
     """
     if not is_enabled(settings) or settings.url is not None or stat_or_none(settings.roster_path) is not None:
         return []
     if settings.code_worker == "off" and stat_or_none(settings.code_folder) is not None:
-        return []  # a store or a hook may come to a question about code when it is too late to hand it back
+        return []  # A store or a hook might need a code query after it is too late to hand the command back.
     databases = [path for path in (settings.db, settings.private_db) if stat_or_none(path) is not None]
     return databases or list(settings.code_folder.glob("[!.]*/work.db"))[:1]
 
 
 def _is_limited() -> bool:
-    """Whether this process has resource limits that would make the commands of other clients fail."""
+    """Check whether this process has resource limits that would make other clients' commands fail."""
     if sys.platform == "win32":
         return False
     import resource
@@ -131,13 +131,13 @@ def _is_limited() -> bool:
 
 
 def _list_starts(files: DaemonFiles) -> list[float]:
-    """The times of the recent starts. The starting lock lists them, in milliseconds."""
+    """Return the times of the recent starts. The starting lock file lists them in milliseconds."""
     listed = [int(word) / 1000 for word in files.starting_lock.read_bytes().split() if word.isdigit()]
     return [at for at in listed if abs(time.time() - at) < STARTS_WINDOW_SECONDS]
 
 
 def _is_starting(files: DaemonFiles, starts: list[float]) -> bool:
-    """Whether the process of the last start has yet to get to its lock."""
+    """Check whether the most recently started process has not acquired its lock yet."""
     if not starts or time.time() - starts[-1] > STARTING_SECONDS:
         return False
     lock = stat_or_none(files.listening_lock)

@@ -1,4 +1,4 @@
-"""Times: one stored form, UTC with microseconds and `Z`, so that they compare as instants; and what users may type."""
+"""Parsing and formatting of times. The stored form is UTC with microseconds and `Z`, so it sorts as text."""
 
 import re
 import time
@@ -7,10 +7,10 @@ from functools import lru_cache
 
 from cortex.errors import Invalid
 
-# The last instant that there is a stored form of.
+# The latest time that the stored form can represent.
 LAST = "9999-12-31T23:59:59.999999Z"
 
-# Hour 24 is read by some versions of Python and refused by others.
+# Some Python versions accept hour 24 and others reject it, so the patterns always reject it.
 _RFC3339 = re.compile(r"(\d{4}-\d\d-\d\d)[Tt ]((?!24)\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?([Zz]|[+-]\d\d:\d\d)", re.ASCII)
 _STORED = re.compile(r"\d{4}-\d\d-\d\dT(?!24)\d\d:\d\d:\d\d\.\d{6}Z", re.ASCII)
 _NAIVE = re.compile(r"\d{4}-\d\d-\d\d([Tt ]\d\d:\d\d(:\d\d(\.\d+)?)?)?", re.ASCII)
@@ -34,27 +34,26 @@ _NAMED_DAYS = {"yesterday": -1, "today": 0, "tomorrow": 1}
 
 
 def canonical(value: str | datetime) -> str:
-    """The stored form of an instant: 27 characters, `2026-03-01T09:00:00.000000Z`.
+    """Return the 27-character stored form of a time, such as `2026-03-01T09:00:00.000000Z`.
 
-    Fractions beyond a microsecond are cut. Raises Invalid for a naive time (no offset), a leap second and anything
-    that is not a time.
+    Fractions of a microsecond are dropped. Raises Invalid for a time without an offset, a leap second, or invalid text.
     """
     if isinstance(value, datetime):
         if value.tzinfo is None:
-            raise Invalid(f"{value.isoformat()} has no time zone", "give an aware datetime")
+            raise Invalid(f"{value.isoformat()} has no time zone", "pass a timezone-aware datetime")
         return _render(value)
     matched = _RFC3339.fullmatch(value.strip())
     if matched is None:
         if _NAIVE.fullmatch(value.strip()):
-            raise Invalid(f"{value.strip()!r} has no offset", f"give {type_hint}")
-        raise Invalid(f"{value[:40]!r} is not a time", f"give {type_hint}")
+            raise Invalid(f"{value.strip()!r} has no UTC offset", f"use {type_hint}")
+        raise Invalid(f"invalid time {value[:40]!r}", f"use {type_hint}")
     date, clock, fraction, offset = matched.groups()
     micros = (fraction or "")[:6].ljust(6, "0")
     try:
         moment = datetime.fromisoformat(f"{date}T{clock}.{micros}{'+00:00' if offset in 'Zz' else offset}")
         return _render(moment)
     except (ValueError, OverflowError) as error:
-        raise Invalid(f"{value.strip()!r} is not a time ({error})", f"give {type_hint}") from None
+        raise Invalid(f"invalid time {value.strip()!r} ({error})", f"use {type_hint}") from None
 
 
 def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
@@ -65,7 +64,9 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
     """
     typed = " ".join(text.lower().split())
     if re.search(r"\d ?M\b", text):
-        raise Invalid(f"{text.strip()[:40]!r} may mean minutes or months", "use the unit min or mo")
+        raise Invalid(
+            f"ambiguous duration {text.strip()[:40]!r}: M may mean minutes or months", "use the unit min or mo"
+        )
     try:
         span = _read_moments(typed, parse(now), ahead=ahead)
         if span is not None:
@@ -75,11 +76,11 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
         fault = " (outside the years 1 to 9999)"
     except ValueError as error:
         fault = f" ({error})"
-    raise Invalid(f"{text.strip()[:40]!r} is not a time{fault}", f"give {ACCEPTED_FORMS}")
+    raise Invalid(f"invalid time {text.strip()[:40]!r}{fault}", f"use {ACCEPTED_FORMS}")
 
 
 def _read_moments(typed: str, now: datetime, *, ahead: bool) -> tuple[datetime, datetime] | None:
-    """The start and the end of a time. Those without a zone are local."""
+    """Return the start and end of a time. A time without a zone is local."""
     if typed == "now":
         return now, now
     if typed in _NAMED_DAYS:
@@ -103,23 +104,23 @@ def _read_moments(typed: str, now: datetime, *, ahead: bool) -> tuple[datetime, 
 
 
 def next_midnight(stored: str) -> str:
-    """The start of the local day after a stored time."""
+    """Return the start of the local day after a stored time."""
     return read_span("today", stored)[1]
 
 
-def is_stored(given: str) -> bool:
-    """Whether a text is a time in the stored form; what others wrote into a file may be anything."""
-    if _STORED.fullmatch(given) is None:
+def is_stored(text: str) -> bool:
+    """Check whether a text is a time in the stored form. Other programs may have written anything to a file."""
+    if _STORED.fullmatch(text) is None:
         return False
     try:
-        datetime.fromisoformat(given)
+        datetime.fromisoformat(text)
     except ValueError:
-        return False  # the 30th of February
+        return False  # such as February 30
     return True
 
 
 def parse(stored: str) -> datetime:
-    """The instant of a stored time."""
+    """Convert a stored time to a datetime."""
     return datetime.fromisoformat(stored)
 
 
@@ -127,11 +128,11 @@ def _render(moment: datetime) -> str:
     try:
         return moment.astimezone(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
     except (ValueError, OverflowError):
-        raise Invalid(f"{moment.isoformat()} is outside the years 1 to 9999", f"give {type_hint}") from None
+        raise Invalid(f"{moment.isoformat()} is outside the years 1 to 9999", f"use {type_hint}") from None
 
 
 def later(stored: str, *, seconds: float) -> str:
-    """The instant so many seconds after a stored time, or the last that there is."""
+    """Return the time `seconds` after a stored time, or LAST if that is out of range."""
     try:
         return _render(parse(stored) + timedelta(seconds=seconds))
     except (Invalid, OverflowError):
@@ -139,26 +140,26 @@ def later(stored: str, *, seconds: float) -> str:
 
 
 def micros(stored: str) -> int:
-    """Microseconds since the Unix epoch, of a time in the stored form."""
-    return _seconds(stored[:19]) * 1_000_000 + int(stored[20:26])
+    """Convert a stored time to microseconds since the Unix epoch."""
+    return _to_seconds(stored[:19]) * 1_000_000 + int(stored[20:26])
 
 
-@lru_cache(16)  # what comes together is of the same few seconds
-def _seconds(shown: str) -> int:
-    delta = datetime.fromisoformat(f"{shown}Z") - datetime(1970, 1, 1, tzinfo=UTC)
+@lru_cache(16)  # times in one batch share a few seconds
+def _to_seconds(text: str) -> int:
+    delta = datetime.fromisoformat(f"{text}Z") - datetime(1970, 1, 1, tzinfo=UTC)
     return delta.days * 86_400 + delta.seconds
 
 
 def now() -> str:
-    """The wall clock."""
-    global _second  # noqa: PLW0603 - writing a second once is most of the work for all that fall into it
+    """Return the current wall-clock time in the stored form."""
+    global _second  # noqa: PLW0603  # formatting the second is most of the work, so it is cached
     seconds, nanos = divmod(time.time_ns(), 1_000_000_000)
-    known, shown = _second
-    if known != seconds:
-        shown = datetime.fromtimestamp(seconds, UTC).isoformat()[:19]
-        _second = seconds, shown
-    return f"{shown}.{nanos // 1000:06d}Z"
+    cached_seconds, text = _second
+    if cached_seconds != seconds:
+        text = datetime.fromtimestamp(seconds, UTC).isoformat()[:19]
+        _second = seconds, text
+    return f"{text}.{nanos // 1000:06d}Z"
 
 
-# The last second that was shown, and its text.
+# The last second that `now` formatted, and its text.
 _second = -1, ""

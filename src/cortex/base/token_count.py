@@ -1,8 +1,7 @@
-"""Counting tokens without a model's vocabulary: a stated upper estimate, so that a budget is a promise.
+"""An upper estimate of token counts that needs no vocabulary, so that token budgets hold for any model.
 
-Model tokenizers differ and need a download. This one counts each run of up to four ASCII letters, each run of up to two
-digits, each other visible character and each newline as one token; a single space is free. It is meant to err on
-the high side.
+Model tokenizers differ and need a download. Here, one token is a run of up to four ASCII letters, a run of up to two
+digits, any other visible character, or a newline. A single space is free. The estimate is meant to be too high.
 """
 
 import re
@@ -11,13 +10,12 @@ _PIECE = re.compile(r"[A-Za-z]{1,4}|[0-9]{1,2}| {2,4}|[^A-Za-z0-9 ]")
 
 
 def count(text: str) -> int:
-    """How many tokens `text` is counted as."""
     return len(_PIECE.findall(text))
 
 
-def cut(text: str, most: int) -> str:
-    """The longest prefix of `text` that counts at most `most` tokens."""
+def cut(text: str, max_tokens: int) -> str:
+    """Return the longest prefix of `text` that has at most `max_tokens` tokens."""
     for number, match in enumerate(_PIECE.finditer(text)):
-        if number == most:
+        if number == max_tokens:
             return text[: match.start()]
     return text

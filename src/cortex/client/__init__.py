@@ -1,1 +1,1 @@
-"""The operations of a node that runs somewhere else, called as if its file were here."""
+"""The Python API, and the REST client that runs operations on a remote server."""

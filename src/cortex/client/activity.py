@@ -1,4 +1,4 @@
-"""Activity for a client of a node. Its hooks record on this machine, and the node records the tool calls it answers."""
+"""Activity for a server's client. Hooks are recorded on this machine, and tool calls on the server."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -30,7 +30,7 @@ Call: TypeAlias = Callable[[Any], Awaitable[Any]]
 
 
 async def call_with_record(settings: Settings, call: Call, request: Any) -> Any:
-    """Run a listing of activity, a status or a `forget` on the node by `call`, and do this machine's part of it."""
+    """Run an activity, status or forget request on the server with `call`, then do this machine's part of it."""
     if isinstance(request, ListActivity):
         return await _merge_activity(settings, call, request)
     response = await call(request)
@@ -40,12 +40,12 @@ async def call_with_record(settings: Settings, call: Call, request: Any) -> Any:
 
 
 async def _merge_activity(settings: Settings, call: Call, request: ListActivity) -> Activity:
-    """The sessions of this machine and of the node as one list."""
+    """Return the agent sessions of this machine and of the server as one list."""
     record = ActivityRecord.locate(settings)
     joined = await sessions.read_sessions(record, EVERYWHERE)
     await _remove_forgotten(record, joined, call)
     is_named = request.session not in (None, sessions.LAST)
-    # The node's part of a session has an id of its own, and is not among the latest if the session is old.
+    # The server's part of a session has its own id. For an old session, that part is not among the latest ones.
     wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
     on_node: Activity = await call(wide)
     merged = _merge_sessions(await sessions.describe_sessions(joined, wide, call), on_node.sessions)
@@ -59,34 +59,39 @@ async def _merge_activity(settings: Settings, call: Call, request: ListActivity)
 
 
 async def _add_local_clients(settings: Settings, status: Status) -> Status:
-    """The node's status with the clients that are installed on this machine."""
+    """Add the clients that are installed on this machine to the server's status."""
     clients = _merge_clients(await asyncio.to_thread(list_clients, settings), status.clients)
     last = max(filter(None, [status.last_activity_at, *(client.last_used_at for client in clients)]), default=None)
     return structs.replace(status, clients=clients, last_activity_at=last)
 
 
 async def _clear_forgotten(settings: Settings, call: Call, receipt: Any) -> Any:
-    """After a `forget`, remove the facts from this machine's record. The receipt says so if that fails."""
+    """Remove forgotten facts from this machine's activity record. If that fails, add a note to the receipt."""
     if receipt.state == "preview":
         return receipt
     record = ActivityRecord.locate(settings)
     try:
         await _remove_forgotten(record, await sessions.read_sessions(record, EVERYWHERE), call)
     except CortexError as error:
-        problem = f"This machine's activity record may still have ids ({error.message}): `cortex activity` clears them"
+        problem = (
+            f"This machine's activity record may still contain fact ids ({error.message}). Run `cortex activity` to "
+            "clear them"
+        )
         return structs.replace(receipt, note=f"{problem}. {receipt.note}")
     return receipt
 
 
 async def _remove_forgotten(record: ActivityRecord, joined: list[JoinedSession], call: Call) -> None:
-    """A node does not say which facts it has erased, so it is asked which of the recorded ones it still has."""
+    """Ask the server which recorded facts still exist, and remove the others. It does not list erased facts."""
     named = (ref.id for session in joined for event in session.events for ref in (*event.shown, *event.changed))
-    # No revision has this number, so no text is sent.
-    found = await sessions.look_up_all((ToldRevision(id=one, revision=1 << 30) for one in named), call)
+    # No revision has this number, so the server sends no text.
+    facts = await sessions.look_up_all((ToldRevision(id=one, revision=1 << 30) for one in named), call)
     try:
-        await asyncio.to_thread(record.remove_facts, [told.id for told, fact in found.items() if fact is None])
+        await asyncio.to_thread(record.remove_facts, [revision.id for revision, fact in facts.items() if fact is None])
     except OSError as error:
-        raise Unavailable(f"cannot change {record.folder}: {error.strerror}", "check its mode, or delete it") from None
+        raise Unavailable(
+            f"cannot change {record.folder}: {error.strerror}", "check its permissions, or delete it"
+        ) from None
 
 
 def _merge_sessions(local: list[AgentSession], on_node: list[AgentSession]) -> list[AgentSession]:
@@ -97,7 +102,9 @@ def _merge_sessions(local: list[AgentSession], on_node: list[AgentSession]) -> l
         same = [one for one in local if (one.agent, one.project) == (session.agent, session.project)]
         rest: list[ActivityEvent] = []
         for event in session.events:
-            host = _find_host(event, {one.id: events[one.id] for one in same}) if event.kind == "tool" else None
+            host = (
+                _find_session_of_call(event, {one.id: events[one.id] for one in same}) if event.kind == "tool" else None
+            )
             (rest if host is None else events[host]).append(event)
         if rest:
             others.append(session if len(rest) == len(session.events) else _replace_events(session, rest))
@@ -105,7 +112,7 @@ def _merge_sessions(local: list[AgentSession], on_node: list[AgentSession]) -> l
     return sorted(merged, key=lambda session: session.last_at, reverse=True)
 
 
-def _find_host(call: ActivityEvent, candidates: dict[str, list[ActivityEvent]]) -> str | None:
+def _find_session_of_call(call: ActivityEvent, candidates: dict[str, list[ActivityEvent]]) -> str | None:
     earliest = times.later(call.at, seconds=-IDLE_SECONDS)
     before = [(one.at, name) for name, events in candidates.items() for one in events if earliest <= one.at <= call.at]
     return max(before)[1] if before else None
@@ -117,7 +124,7 @@ def _replace_events(session: AgentSession, events: list[ActivityEvent]) -> Agent
 
 
 def _merge_clients(local: list[ClientActivity], on_node: list[ClientActivity]) -> list[ClientActivity]:
-    """The local clients, and the others that the node has seen. A node names a caller with an API key by agent."""
+    """Merge the local clients with those that the server has seen. It lists API key callers by agent name."""
     merged = {client.name: client for client in local}
     own_agents = {name_agent_here(client.name): client.name for client in local}
     for client in on_node:

@@ -1,4 +1,4 @@
-"""Keys of agents that are made on this machine for a node: it learns their public halves alone."""
+"""Agent signing keys that are created on this machine. The server receives only the public keys."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -24,26 +24,28 @@ from cortex.votes.keys import agent_keys
 from cortex.votes.keys.keyring import EventSigner, sign, signer
 
 
-async def add(here: LocalSigner, request: AddAgent) -> AgentChange:
-    """Register an agent with a key of this machine. Its trust is given by the node, where that has the admin key."""
-    began: list[str] = []
-    origin = await here.origin()
+async def add(local_signer: LocalSigner, request: AddAgent) -> AgentChange:
+    """Register an agent with a key on this machine. The server grants its trust, if the server has the admin key."""
+    log_notes: list[str] = []
+    origin = await local_signer.origin()
     if origin is None:
-        head = await here.call(InitVoteLog())
-        origin, began = head.origin, head.notes
+        head = await local_signer.call(InitVoteLog())
+        origin, log_notes = head.origin, head.notes
     if request.key is not None:
         path = Path(request.key)
         key = signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, origin), "agent", path)
-        done = await _register(here, request, origin, key)
+        result = await _register(local_signer, request, origin, key)
     else:
-        place = Path(request.key_out) if request.key_out else agent_keys.agent_path(here.home, origin, request.name)
-        async with _made(here, place, request.name, origin) as key:
-            done = await _register(here, request, origin, key)
-    done = await _vouched(here, request, done)
-    return structs.replace(done, notes=[*began, *done.notes])
+        key_path = (
+            Path(request.key_out) if request.key_out else agent_keys.agent_path(local_signer.home, origin, request.name)
+        )
+        async with _open_or_create_key(local_signer, key_path, request.name, origin) as key:
+            result = await _register(local_signer, request, origin, key)
+    result = await _grant_trust(local_signer, request, result)
+    return structs.replace(result, notes=[*log_notes, *result.notes])
 
 
-async def _register(here: LocalSigner, request: AddAgent, origin: str, key: EventSigner) -> AgentChange:
+async def _register(local_signer: LocalSigner, request: AddAgent, origin: str, key: EventSigner) -> AgentChange:
     at = times.now()
     event = AgentRegistered(
         admin=None,
@@ -57,116 +59,127 @@ async def _register(here: LocalSigner, request: AddAgent, origin: str, key: Even
         trust="untrusted",
         v=events.VERSION,
     )
-    return await _submitted(here, event, key)
+    return await _submit_event(local_signer, event, key)
 
 
-async def _vouched(here: LocalSigner, request: AddAgent, done: AgentChange) -> AgentChange:
-    """The agent with the trust that was asked for, or with what the node gives by itself."""
+async def _grant_trust(local_signer: LocalSigner, request: AddAgent, result: AgentChange) -> AgentChange:
+    """Give the agent the requested trust level, or `standard` if none was requested and the server allows it."""
     if request.trust == "untrusted":
-        return done
+        return result
     try:
-        trusted = await here.call(TrustAgent(name=request.name, level=request.trust or "standard"))
+        trusted = await local_signer.call(TrustAgent(name=request.name, level=request.trust or "standard"))
     except CortexError as error:
         if request.trust is None:
-            return done
-        error.message = f"agent {request.name} was registered, untrusted: {error.message}"
+            return result
+        error.message = f"agent {request.name} was registered, but is still untrusted: {error.message}"
         raise
-    return structs.replace(done, level=trusted.level, notes=trusted.notes)
+    return structs.replace(result, level=trusted.level, notes=trusted.notes)
 
 
-async def add_key(here: LocalSigner, request: AddAgentKey) -> AgentChange:
-    """Make another key for an agent, signed by one that it has here."""
-    shown: AgentView = await here.call(ShowAgent(name=request.name))
-    place = Path(request.key) if request.key else agent_keys.agent_path(here.home, shown.log, request.name)
-    if await asyncio.to_thread(files.stat_or_none, place) is None:
+async def add_key(local_signer: LocalSigner, request: AddAgentKey) -> AgentChange:
+    """Create another key for an agent, signed with one of its keys on this machine."""
+    agent: AgentView = await local_signer.call(ShowAgent(name=request.name))
+    key_path = Path(request.key) if request.key else agent_keys.agent_path(local_signer.home, agent.log, request.name)
+    if await asyncio.to_thread(files.stat_or_none, key_path) is None:
         raise Forbidden(
-            f"no key of agent {request.name} is on this machine, and the admin key signs on the node's alone",
-            "give the file of one with --key, or run it where the node is",
+            f"cannot add a key: agent {request.name} has no key on this machine, and the admin key works only on the "
+            "server",
+            "pass one of the agent's keys with --key, or run the command on the server",
         )
-    by = signer(await asyncio.to_thread(agent_keys.import_key, place, request.name, shown.log), "agent", place)
-    projects = trust_level.globs(request.projects, _projects(shown, by))
-    async with _made(here, Path(request.out), request.name, shown.log) as key:
-        return await _submitted(here, _change(shown, "add", by, key, projects), by, key)
+    signing_key = signer(
+        await asyncio.to_thread(agent_keys.import_key, key_path, request.name, agent.log), "agent", key_path
+    )
+    projects = trust_level.globs(request.projects, _get_key_projects(agent, signing_key))
+    async with _open_or_create_key(local_signer, Path(request.out), request.name, agent.log) as key:
+        return await _submit_event(
+            local_signer, _build_key_change(agent, "add", signing_key, key, projects), signing_key, key
+        )
 
 
-async def rotate(here: LocalSigner, request: RotateAgentKey) -> AgentChange:
-    """Put a new key in the place of one on this machine. What was interrupted before is finished first."""
-    shown: AgentView = await here.call(ShowAgent(name=request.name))
-    place = Path(request.key) if request.key else agent_keys.agent_path(here.home, shown.log, request.name)
-    if await asyncio.to_thread(files.stat_or_none, place) is None:
-        raise NotFound(f"no key of agent {request.name} is on this machine", "give its file with --key FILE")
-    async with key_rotation.rotation_lock(place):
-        new = signer(await asyncio.to_thread(agent_keys.prepare_next, place), "agent", place)
-        if any(key.public == new.public for key in shown.keys):
-            await asyncio.to_thread(key_rotation.activate_next_key, place)
-            new = signer(await asyncio.to_thread(agent_keys.prepare_next, place), "agent", place)
-        old = signer(await asyncio.to_thread(agent_keys.load, place, request.name, shown.log), "agent", place)
-        done = await _submitted(here, _change(shown, "rotate", old, new, _projects(shown, old)), old, new)
-        await asyncio.to_thread(key_rotation.activate_next_key, place)
-    return done
+async def rotate(local_signer: LocalSigner, request: RotateAgentKey) -> AgentChange:
+    """Replace a key on this machine with a new one. First finish any interrupted rotation."""
+    agent: AgentView = await local_signer.call(ShowAgent(name=request.name))
+    key_path = Path(request.key) if request.key else agent_keys.agent_path(local_signer.home, agent.log, request.name)
+    if await asyncio.to_thread(files.stat_or_none, key_path) is None:
+        raise NotFound(f"agent {request.name} has no key on this machine", "pass its key file with --key FILE")
+    async with key_rotation.rotation_lock(key_path):
+        new = signer(await asyncio.to_thread(agent_keys.prepare_next, key_path), "agent", key_path)
+        if any(key.public == new.public for key in agent.keys):
+            await asyncio.to_thread(key_rotation.activate_next_key, key_path)
+            new = signer(await asyncio.to_thread(agent_keys.prepare_next, key_path), "agent", key_path)
+        old = signer(await asyncio.to_thread(agent_keys.load, key_path, request.name, agent.log), "agent", key_path)
+        result = await _submit_event(
+            local_signer, _build_key_change(agent, "rotate", old, new, _get_key_projects(agent, old)), old, new
+        )
+        await asyncio.to_thread(key_rotation.activate_next_key, key_path)
+    return result
 
 
-def _projects(shown: AgentView, key: EventSigner) -> list[str]:
-    """The projects that a key of an agent votes in."""
-    return next((held.projects for held in shown.keys if held.public == key.public), ALL)
+def _get_key_projects(agent: AgentView, key: EventSigner) -> list[str]:
+    """Return the projects in which an agent's key may vote."""
+    return next((agent_key.projects for agent_key in agent.keys if agent_key.public == key.public), ALL)
 
 
-def _change(
-    shown: AgentView, op: Literal["add", "rotate"], by: EventSigner, key: EventSigner, projects: list[str]
+def _build_key_change(
+    agent: AgentView, op: Literal["add", "rotate"], signing_key: EventSigner, key: EventSigner, projects: list[str]
 ) -> KeyChanged:
     at = times.now()
     return KeyChanged(
-        agent=shown.name,
+        agent=agent.name,
         at=at,
-        by=by.public,
+        by=signing_key.public,
         custody="agent",
         id=ids.uuid7(times.micros(at)),
         key=key.public,
-        log=shown.log,
+        log=agent.log,
         op=op,
         projects=projects,
         v=events.VERSION,
     )
 
 
-async def _submitted(here: LocalSigner, event: AgentRegistered | KeyChanged, *keys: EventSigner) -> AgentChange:
-    """Hand an event over, signed by `keys`, the last of which is new."""
+async def _submit_event(
+    local_signer: LocalSigner, event: AgentRegistered | KeyChanged, *keys: EventSigner
+) -> AgentChange:
+    """Sign an event with `keys` and submit it. The last of `keys` is the new key."""
     sigs = [sig.hex() for sig in sign(event, *keys).sigs]
     change: Change = "registered"
     if isinstance(event, KeyChanged):
         change = "key added" if event.op == "add" else "key rotated"
     kind: Literal["agent", "key"] = "agent" if isinstance(event, AgentRegistered) else "key"
-    told: SubmittedEvent = await here.call(SubmitEvent(kind=kind, event=structs.asdict(event), sigs=sigs))
-    shown: AgentView = await here.call(ShowAgent(name=event.agent))
+    submitted: SubmittedEvent = await local_signer.call(SubmitEvent(kind=kind, event=structs.asdict(event), sigs=sigs))
+    agent: AgentView = await local_signer.call(ShowAgent(name=event.agent))
     return AgentChange(
         change=change,
         agent=event.agent,
-        level=shown.level,
+        level=agent.level,
         public=event.key,
         custody="agent",
         projects=event.projects or [],
         key_path=str(keys[-1].path),
-        entry=told.entry,
-        hash=told.hash,
-        at=told.at,
-        origin=told.origin,
-        notes=trust_level.change_notes(change, event.agent, shown.level, valid=True),
+        entry=submitted.entry,
+        hash=submitted.hash,
+        at=submitted.at,
+        origin=submitted.origin,
+        notes=trust_level.change_notes(change, event.agent, agent.level, valid=True),
     )
 
 
 @asynccontextmanager
-async def _made(here: LocalSigner, path: Path, name: str, origin: str) -> AsyncIterator[EventSigner]:
-    """A key in the file `path`, made if there is none. Where the node refuses it, a new one is removed."""
-    folder = agent_keys.agent_path(here.home, origin, name).parent
+async def _open_or_create_key(
+    local_signer: LocalSigner, path: Path, name: str, origin: str
+) -> AsyncIterator[EventSigner]:
+    """Yield the key in `path`, creating it if needed. If the server rejects a new key, delete its file."""
+    folder = agent_keys.agent_path(local_signer.home, origin, name).parent
     await asyncio.to_thread(private_files.make_folder, folder)
     async with key_rotation.rotation_lock(folder / "new"):
-        left = await asyncio.to_thread(files.stat_or_none, path) is not None
+        existed = await asyncio.to_thread(files.stat_or_none, path) is not None
         key = signer(await asyncio.to_thread(agent_keys.make, path, name, origin), "agent", path)
         try:
             yield key
         except Unavailable:
-            raise  # nobody knows whether it is in the log
+            raise  # keep the key, since it may have reached the log
         except CortexError:
-            if not left:
+            if not existed:
                 await asyncio.to_thread(path.unlink, missing_ok=True)
             raise

@@ -1,4 +1,4 @@
-"""The Python face: `Cortex` for async programs, `open` for scripts and notebooks."""
+"""The Python API: `Cortex` for async programs, and `open` for scripts and notebooks."""
 
 import asyncio
 import difflib
@@ -26,23 +26,26 @@ if TYPE_CHECKING:
     from cortex.client.client import Client
     from cortex.retrieval.embed.embedder import Embedder
 
-# The Python face: how much of a name that is no method is compared with those that are.
+# The characters of an unknown method name that are compared to suggest a similar one.
 METHOD_NAME_CHARS = 60
 
 R = TypeVar("R", bound=Struct)
 
 _URL = re.compile("https?://", re.IGNORECASE)
-# How settings are called in messages, where they are arguments of `Cortex`.
-_WRITTEN = {name: f"argument {'path' if name == 'db' else name}" for name in settings_module.Settings.__struct_fields__}
+# The name of each setting in error messages, when it was passed as an argument of `Cortex`.
+_ARGUMENT_LABELS = {
+    name: f"argument {'path' if name == 'db' else name}" for name in settings_module.Settings.__struct_fields__
+}
 
 
 class Cortex(Methods):
-    """A memory, open from `async with` to its end. A missing file is made.
+    """A memory, open for the duration of an `async with` block. A missing database is created.
 
-    `path` is a file, or the URL of a node, which wants a `key`. It defaults to what the settings name; `project` and
-    `agent` (the name written on changes) likewise.
-    `progress` is told of long work as (done, total, label), from any thread; total 0 means unknown. `embedder` turns
-    texts into vectors instead of the one that the settings choose (docs/model.md). `options` are other settings by name
+    `path` is a database file or the URL of a server, and `key` is the server's API key. `agent` is the author name that
+    is recorded on changes. `path`, `project` and `agent` default to the settings.
+
+    `progress` is called during long work with (done, total, label), from any thread. A total of 0 means unknown.
+    `embedder` overrides the configured embedder (docs/model.md). `options` are other settings by name
     (docs/reference/settings.md), such as `batch_size=10`.
     """
 
@@ -58,17 +61,17 @@ class Cortex(Methods):
         **options: Any,
     ) -> None:
         if path is not None and "db" in options:
-            raise Invalid("the file is given twice, as path and as db", "leave out db")
-        place = "url" if isinstance(path, str) and _URL.match(path) else "db"
-        given = {place: path, "project": project, "agent": agent, "key": key, **options}
-        self._flags = {name: value for name, value in given.items() if value is not None}
+            raise Invalid("both path and db were passed", "pass only path")
+        location_setting = "url" if isinstance(path, str) and _URL.match(path) else "db"
+        arguments = {location_setting: path, "project": project, "agent": agent, "key": key, **options}
+        self._flags = {name: value for name, value in arguments.items() if value is not None}
         self._progress = progress
         self._embedder = embedder
         self._app: App | Client | None = None
         self._closed = False
 
     async def __aenter__(self) -> Self:
-        # Opening waits for locks and closing for what is queued: neither may stop the caller's event loop.
+        # Opening waits for locks, and closing waits for queued work. Neither may block the caller's event loop.
         opening = asyncio.get_running_loop().run_in_executor(None, self._open)
         try:
             self._app = await asyncio.shield(opening)
@@ -90,33 +93,35 @@ class Cortex(Methods):
             await app.close()
 
     def _open(self) -> "App | Client":
-        chosen = settings_module.load(flags=self._flags, written=_WRITTEN)
-        if chosen.url is not None:
+        settings = settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS)
+        if settings.url is not None:
             if self._embedder is not None:
-                raise Invalid("an embedder is given for a node, which has its own", "leave it out")
-            from cortex.client.client import Client  # who has a file does not wait for an HTTP client to be imported
+                raise Invalid(
+                    "cannot use an embedder with a server URL: the server has its own", "remove the embedder argument"
+                )
+            from cortex.client.client import Client  # slow to import, and a local database does not need it
 
-            return Client(chosen)
-        return open_app(chosen, face="python", progress=self._progress, embedder=self._embedder)
+            return Client(settings)
+        return open_app(settings, face="python", progress=self._progress, embedder=self._embedder)
 
     async def call(self, request: Request[R]) -> R:
-        """Run any request and return the whole response."""
+        """Run any request and return the complete response."""
         if self._closed:
-            raise _closed()
+            raise _make_closed_error()
         if self._app is None:
             raise Invalid("the memory is not open", "use `async with cortex.Cortex(...) as memory:`")
         if isinstance(self._app, App):
             return await self._app.call(request)
         return await self._app.call(request, progress=self._progress)
 
-    if not TYPE_CHECKING:  # type checkers know the methods that there are
+    if not TYPE_CHECKING:  # hidden from type checkers, so that they still report unknown methods
 
         def __getattr__(self, name: str) -> Any:
-            raise _no_method(name, self)
+            raise _make_unknown_method_error(name, self)
 
 
 class SyncCortex:
-    """The same methods without await, each run in a thread that has an event loop of its own."""
+    """The methods of `Cortex` without await. They run on an event loop in a background thread."""
 
     def __init__(self, memory: Cortex, portal: BlockingPortal, ended: threading.Event) -> None:
         self._memory = memory
@@ -126,27 +131,27 @@ class SyncCortex:
     def __getattr__(self, name: str) -> Callable[..., Any]:
         method = None if name.startswith("_") else getattr(type(self._memory), name, None)
         if not callable(method):
-            raise _no_method(name, self)
+            raise _make_unknown_method_error(name, self)
         method = getattr(self._memory, name)
 
-        def blocking(*arguments: Any, **named: Any) -> Any:
+        def call_blocking(*arguments: Any, **named: Any) -> Any:
             try:
                 running = self._portal.start_task_soon(partial(method, *arguments, **named))
             except RuntimeError:
                 if self._ended.is_set():
-                    raise _closed() from None
+                    raise _make_closed_error() from None
                 raise
             return running.result()
 
-        blocking.__doc__, blocking.__name__ = method.__doc__, name
-        return blocking
+        call_blocking.__doc__, call_blocking.__name__ = method.__doc__, name
+        return call_blocking
 
     def __dir__(self) -> list[str]:
         return [name for name in dir(self._memory) if not name.startswith("_")]
 
 
-class _Opening(AbstractContextManager["SyncCortex"]):
-    """From `with` to its end: the thread, and the memory in it."""
+class _SyncContext(AbstractContextManager["SyncCortex"]):
+    """The context manager behind `open`. It owns the background thread and the memory."""
 
     def __init__(self, memory: Cortex) -> None:
         self._memory = memory
@@ -174,7 +179,7 @@ class _Opening(AbstractContextManager["SyncCortex"]):
             self._thread.__exit__(None, None, None)
 
 
-def open(  # noqa: A001 - `cortex.open` reads as it should
+def open(  # noqa: A001  # `cortex.open` is the intended name
     path: str | Path | None = None,
     *,
     project: str | None = None,
@@ -186,33 +191,33 @@ def open(  # noqa: A001 - `cortex.open` reads as it should
 ) -> AbstractContextManager[SyncCortex]:
     """Open a memory for a script or a notebook: `with cortex.open("memory.db") as memory: memory.store("…")`.
 
-    Takes what `Cortex` takes.
+    The arguments are the same as for `Cortex`.
     """
-    return _Opening(
+    return _SyncContext(
         Cortex(path, project=project, agent=agent, key=key, progress=progress, embedder=embedder, **options)
     )
 
 
-def _no_method(name: str, of: object) -> AttributeError:
-    """The error to raise for a name that is no method, with the one that may be meant."""
-    told = f"there is no method {name!r}"
+def _make_unknown_method_error(name: str, owner: object) -> AttributeError:
+    """Return the error for an unknown method, with a suggestion if a similar name exists."""
+    message = f"unknown method {name!r}"
     if not name.startswith("_"):
-        known = {_sorted_words(each): each for each in dir(Methods) if not each.startswith("_")}
-        near = difflib.get_close_matches(_sorted_words(name[:METHOD_NAME_CHARS]), known, 1)
-        told += f"; did you mean {known[near[0]]}?" if near else "; docs/python.md has them"
-    return AttributeError(told, name=name, obj=of)
+        known = {_sort_words(each): each for each in dir(Methods) if not each.startswith("_")}
+        near = difflib.get_close_matches(_sort_words(name[:METHOD_NAME_CHARS]), known, 1)
+        message += f"; did you mean {known[near[0]]}?" if near else "; docs/python.md lists the methods"
+    return AttributeError(message, name=name, obj=owner)
 
 
-def _sorted_words(name: str) -> str:
-    """A name whose words may stand in any order: `agent_add` is as `add_agent`."""
+def _sort_words(name: str) -> str:
+    """Sort the words of a name, so that `agent_add` matches `add_agent`."""
     return "_".join(sorted(name.lower().split("_")))
 
 
-def _closed() -> Invalid:
+def _make_closed_error() -> Invalid:
     return Invalid("the memory is closed", "open it again")
 
 
 def _close_unwanted(opening: "asyncio.Future[App | Client]") -> None:
-    """Close what was opened for a caller that was cancelled meanwhile. A client that asked nothing holds nothing."""
+    """Close an app that finished opening after its caller was cancelled. An unused client needs no closing."""
     if opening.exception() is None and isinstance(opened := opening.result(), App):
         opened.close()

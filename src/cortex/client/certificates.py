@@ -1,4 +1,4 @@
-"""Whose certificates the client of a node believes."""
+"""The certificates that a server's client trusts."""
 
 import ssl
 from pathlib import Path
@@ -7,8 +7,10 @@ from cortex.errors import Unavailable
 
 
 def ssl_context(authority: Path | None) -> ssl.SSLContext:
-    """What believes the certificates in the file `authority`, else the system's. Raises Unavailable for one without."""
+    """Return a context that trusts the certificates in the file `authority`, or the system's if it is None."""
     try:
         return ssl.create_default_context(cafile=authority)
     except (OSError, ssl.SSLError) as error:
-        raise Unavailable(f"{authority} has no certificates ({error})", "give a file with some, as PEM") from None
+        raise Unavailable(
+            f"cannot load certificates from {authority} ({error})", "use a PEM file that contains at least one"
+        ) from None

@@ -1,4 +1,4 @@
-"""A running node as a place to call operations on, over REST."""
+"""The REST client, which runs operations on a server."""
 
 import asyncio
 import contextlib
@@ -49,20 +49,20 @@ from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, default_project
 
-# Long work may take its time, while the node says how it is when asked for that.
+# A request may take long, provided that the server keeps responding to health checks.
 CLIENT_CONNECT_SECONDS = 10
 CLIENT_WAIT_SECONDS = 3_600
 CLIENT_SILENCE_SECONDS = 20
 CLIENT_CONNECTIONS_MAX = 32
 CLIENT_ATTEMPTS_MAX = 3
 CLIENT_PAUSE_MS = 100
-# From when on somebody who waits is shown that.
+# The delay before a "waiting for" message is shown.
 CLIENT_QUIET_SECONDS = 1
 
 R = TypeVar("R", bound=Struct)
 
-# What takes private keys, which stay on this machine.
-_SIGNED_HERE: dict[type, Callable[[LocalSigner, Any], Awaitable[Struct | None]]] = {
+# Requests that need private keys, which never leave this machine.
+_SIGNED_LOCALLY: dict[type, Callable[[LocalSigner, Any], Awaitable[Struct | None]]] = {
     CastVote: vote_signing.cast,
     CastVotes: vote_signing.cast_batch,
     AddAgent: agent_keys.add,
@@ -71,37 +71,38 @@ _SIGNED_HERE: dict[type, Callable[[LocalSigner, Any], Awaitable[Struct | None]]]
     ResubmitVotes: resubmit.resubmit,
 }
 
-# The beginnings of the names of operations that also concern this machine's activity record.
+# The name prefixes of the operations that also involve this machine's activity record.
 _WITH_ACTIVITY = ("activity.list", "node.status", "fact.forget", "project.delete")
 
-# A status and a body.
-_Answer: TypeAlias = tuple[int, bytes]
+_StatusAndBody: TypeAlias = tuple[int, bytes]
 
 _UNSENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
 
 
 class Client:
-    """The node that `settings.url` names, for callers that work in the folder `cwd`. To be used on one event loop."""
+    """A client of the server at `settings.url`, for callers in the folder `cwd`. Use it on one event loop only."""
 
     def __init__(
         self, settings: Settings, cwd: Path | None = None, *, same_machine: bool = False, face: str = "python"
     ) -> None:
-        assert settings.url is not None, "there is a node to call"
+        assert settings.url is not None, "the client needs a server URL"
         self._settings, self._cwd, self._face = settings, cwd, face
-        # A node on the same file does the routing itself.
+        # A server on the same database routes private requests itself.
         self._may_route = not same_machine
         self._private_app: App | None = None
         self._opening = asyncio.Lock()
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
         self._project = default_project(settings, cwd)
-        here, secure = is_here(self._url), self._url.lower().startswith("https:")
+        is_local, secure = is_here(self._url), self._url.lower().startswith("https:")
         self.warning: str | None = None
-        if settings.key is not None and not here and not secure:
-            self.warning = f"the API key goes to {self._host} unencrypted: whoever is on the way can read it; use https"
+        if settings.key is not None and not is_local and not secure:
+            self.warning = (
+                f"the API key is sent to {self._host} unencrypted, so anyone on the network can read it; use https"
+            )
         self._http = open_client(
             ssl_context(settings.url_ca) if secure else None,
-            use_proxy=not here,
+            use_proxy=not is_local,
             headers=headers.headers(settings, self._project, for_model=face == "mcp")
             | (headers.folder_header(cwd) if same_machine else {}),
             timeout=httpx2.Timeout(CLIENT_WAIT_SECONDS, connect=CLIENT_CONNECT_SECONDS),
@@ -117,7 +118,6 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """Let go of the connections."""
         await self._http.aclose()
         if self._private_app is not None:
             await asyncio.to_thread(self._private_app.close)
@@ -130,18 +130,20 @@ class Client:
         emit: Emit | None = None,
         private: Context | None = None,
     ) -> R:
-        """Run the operation that `request` belongs to, on the node. Its errors are raised as it raised them.
+        """Run the operation for `request` on the server, and raise the server's errors as the same types.
 
-        Files are read and made here. `emit` takes what the operation streams. `private` is the context of the
-        private file, if the caller has that open.
+        Files are read and created on this machine. `emit` receives the operation's streamed output. `private` is the
+        context of the private database, if the caller has it open.
         """
         operation = BY_REQUEST.get(type(request))
         if operation is None:
-            raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for those there are")
+            raise Invalid(
+                f"{type(request).__name__} is not a request", "see cortex.requests for the available requests"
+            )
         if request.opens(operation.file) == "unused":
-            # What a memory has no part in is done where it was asked for.
+            # An operation that needs no database runs locally.
             return cast("R", await invoke(without_file(self._settings, self._cwd), operation, request))
-        # Before it is sent: what is wrong with a request is said without a node, too.
+        # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
         route = partial(self._route, progress=progress, emit=emit, private=private)
         if self._may_route and operation.name.startswith(_WITH_ACTIVITY):
@@ -151,7 +153,7 @@ class Client:
         return cast("R", await route(checked))
 
     async def _route(self, checked: Any, *, progress: Progress, emit: Emit | None, private: Context | None) -> Struct:
-        """Run a valid request on the node, on the private file, or on both."""
+        """Run a valid request on the server, on the private database, or on both."""
         creates = isinstance(checked, EnablePrivate) or getattr(checked, "private", False)
         if not (self._may_route and (creates or self._settings.private_db.exists())):
             if isinstance(checked, SharePrivate):
@@ -161,7 +163,8 @@ class Client:
         if isinstance(checked, EnablePrivate):
             return await enable_for_client(private)
         if isinstance(checked, StoreFact) and checked.detect_preference is None and private.caller.face == "mcp":
-            checked = structs.replace(checked, detect_preference=True)  # the node sees a request over REST
+            # the server sees a REST request, not an MCP call
+            checked = structs.replace(checked, detect_preference=True)
         on_node = partial(self._call_node, progress=progress, emit=emit)
         return cast("Struct", await route_request(private, on_node, checked, is_remote=True))
 
@@ -177,14 +180,14 @@ class Client:
 
     async def _call_node(self, checked: Request[R], *, progress: Progress, emit: Emit | None) -> R:
         if isinstance(checked, ImportFiles):
-            return cast("R", await import_into_node(self._ask, checked, self._project, progress))
-        if (sign := _SIGNED_HERE.get(type(checked))) is not None:
-            here = LocalSigner(self._settings.home, self._settings.agent, self._ask)
-            if (signed := await sign(here, checked)) is not None:
+            return cast("R", await import_into_node(self._send_request, checked, self._project, progress))
+        if (sign := _SIGNED_LOCALLY.get(type(checked))) is not None:
+            local_signer = LocalSigner(self._settings.home, self._settings.agent, self._send_request)
+            if (signed := await sign(local_signer, checked)) is not None:
                 return cast("R", signed)
-        return await self._ask(checked, progress=progress, emit=emit)
+        return await self._send_request(checked, progress=progress, emit=emit)
 
-    async def _ask(
+    async def _send_request(
         self,
         request: Request[R],
         *,
@@ -192,130 +195,139 @@ class Client:
         emit: Emit | None = None,
         uploads: Sequence[SourceFile] = (),
     ) -> R:
-        """The node's answer to a request that is in order."""
+        """Send a valid request to the server and return its response."""
         operation = BY_REQUEST[type(request)]
-        asked = http.to_http(operation, request)
+        http_call = http.to_http(operation, request)
         if any(field.use != "private" for field in file_fields.file_fields(operation.request)):
-            status, body = await self._waited(self._with_files(operation, asked, progress, emit, uploads), progress)
+            status, body = await self._wait_for_response(
+                self._send_with_files(operation, http_call, progress, emit, uploads), progress
+            )
         else:
-            status, body = await self._waited(self._answer(operation, asked), progress)
-        # A node that cannot answer requests still answers this one, with another status.
-        unwell = operation is health and status == httpx2.codes.SERVICE_UNAVAILABLE
-        if not httpx2.codes.is_success(status) and not unwell:
-            raise self._refusal(operation, asked, status, body)
+            status, body = await self._wait_for_response(self._send_with_retries(operation, http_call), progress)
+        # An unhealthy server still returns a health report, with status 503.
+        is_unhealthy = operation is health and status == httpx2.codes.SERVICE_UNAVAILABLE
+        if not httpx2.codes.is_success(status) and not is_unhealthy:
+            raise self._make_response_error(operation, http_call, status, body)
         try:
-            return cast("R", _here(msgspec.json.decode(body, type=operation.response)))
+            return cast("R", _localize_verifier_path(msgspec.json.decode(body, type=operation.response)))
         except (msgspec.DecodeError, UnicodeDecodeError):
             raise Unavailable(
-                f"{self._host} answers {operation.name} in a form that Cortex {__version__} does not know",
+                f"cannot decode the response of {self._host} to {operation.name} with Cortex {__version__}",
                 "use the same version on both sides",
             ) from None
 
-    async def _waited(self, work: Coroutine[Any, Any, _Answer], progress: Progress) -> _Answer:
-        """The outcome of `work`. It may take long, as long as the node answers anything at all."""
-        told = f"waiting for {self._host}"
-        shown = asyncio.get_running_loop().call_later(CLIENT_QUIET_SECONDS, progress, 0, 0, told)
-        asked, silent = asyncio.ensure_future(work), asyncio.ensure_future(self._silence())
+    async def _wait_for_response(self, work: Coroutine[Any, Any, _StatusAndBody], progress: Progress) -> _StatusAndBody:
+        """Wait for `work` for as long as the server responds to health checks."""
+        label = f"waiting for {self._host}"
+        progress_timer = asyncio.get_running_loop().call_later(CLIENT_QUIET_SECONDS, progress, 0, 0, label)
+        request_task, watchdog = asyncio.ensure_future(work), asyncio.ensure_future(self._wait_until_unresponsive())
         try:
-            await asyncio.wait({asked, silent}, return_when=asyncio.FIRST_COMPLETED)
-            if asked.done():
-                return asked.result()
-            raise Unavailable(f"{self._host} answers nothing any more", "see what came of it before trying again")
+            await asyncio.wait({request_task, watchdog}, return_when=asyncio.FIRST_COMPLETED)
+            if request_task.done():
+                return request_task.result()
+            raise Unavailable(
+                f"{self._host} stopped responding", "check whether the request took effect before retrying"
+            )
         finally:
-            shown.cancel()
-            silent.cancel()
-            asked.cancel()
-            await asyncio.wait({asked, silent})
+            progress_timer.cancel()
+            watchdog.cancel()
+            request_task.cancel()
+            await asyncio.wait({request_task, watchdog})
 
-    async def _silence(self) -> None:
-        """Wait until the node does not even say how it is."""
+    async def _wait_until_unresponsive(self) -> None:
+        """Return when a health check fails."""
         with contextlib.suppress(httpx2.HTTPError):
             while True:
                 await asyncio.sleep(CLIENT_SILENCE_SECONDS)
                 await self._http.get(f"{self._url}/health", timeout=CLIENT_SILENCE_SECONDS)
 
-    def _refusal(self, operation: Operation, asked: HttpCall, status: int, body: bytes) -> CortexError:
+    def _make_response_error(self, operation: Operation, http_call: HttpCall, status: int, body: bytes) -> CortexError:
         if httpx2.codes.is_redirect(status):
-            return Unavailable(f"{self._host} sends to another address", "give the URL that it sends to")
+            return Unavailable(f"{self._host} redirects to another address", "use the URL that it redirects to")
         error = http.error_of(body, self._host)
         if isinstance(error, Unauthenticated) and self._settings.key is None:
             return headers.missing_key_error(self._host)
-        if error.message.startswith(f"there is no {asked.method} /"):
+        if error.message.startswith(f"there is no {http_call.method} /"):
             return Unavailable(
-                f"{self._host} has no {operation.name}", "see whether the URL is right, and its version of Cortex"
+                f"{self._host} does not support {operation.name}", "check the URL and the server's version of Cortex"
             )
         return error
 
-    async def _answer(self, operation: Operation, asked: HttpCall) -> _Answer:
-        """Status and body. Where a connection broke, what reads is asked again, and what the node makes only once."""
+    async def _send_with_retries(self, operation: Operation, http_call: HttpCall) -> _StatusAndBody:
+        """Return the status and body. If the connection breaks, retry reads, and writes with an idempotency key."""
         headers = {}
-        if operation.effect == "write" and asked.method == "POST":
+        if operation.effect == "write" and http_call.method == "POST":
             headers["idempotency-key"] = secrets.token_hex(16)
         attempts = CLIENT_ATTEMPTS_MAX if headers or operation.effect == "read" else 1
         for attempt in range(1, attempts + 1):
             try:
-                return await self._exchange(asked, headers)
+                return await self._exchange(http_call, headers)
             except httpx2.TimeoutException as error:
-                raise self._unreachable(error) from None
+                raise self._make_connection_error(error) from None
             except httpx2.HTTPError as error:
                 if attempt == attempts or isinstance(error, _UNSENT):
-                    raise self._unreachable(error) from None
+                    raise self._make_connection_error(error) from None
             await asyncio.sleep(CLIENT_PAUSE_MS * attempt / 1_000)
         raise AssertionError("the last attempt returns or raises")
 
-    async def _exchange(self, asked: HttpCall, headers: dict[str, str]) -> _Answer:
-        address = self._url + asked.path
-        async with self._http.stream(asked.method, address, headers=headers, **_given(asked)) as response:
-            return response.status_code, await self._body(response)
+    async def _exchange(self, http_call: HttpCall, headers: dict[str, str]) -> _StatusAndBody:
+        address = self._url + http_call.path
+        async with self._http.stream(
+            http_call.method, address, headers=headers, **_build_request_options(http_call)
+        ) as response:
+            return response.status_code, await self._read_body(response)
 
-    async def _with_files(
+    async def _send_with_files(
         self,
         operation: Operation,
-        asked: HttpCall,
+        http_call: HttpCall,
         progress: Progress,
         emit: Emit | None,
         uploads: Sequence[SourceFile],
-    ) -> _Answer:
-        """As `_answer`, with what the request reads sent along, and what it makes written here."""
-        sent = RequestFiles(operation, asked.fields, self._project, uploads)
-        with ResponseFiles(operation, asked.fields, emit) as received:
-            asked.fields.update({name: str(target.absolute()) for name, target in received.targets.items()})
-            given, headers = _given(asked), {"accept": received.accept}
+    ) -> _StatusAndBody:
+        """Upload the request's input files, write its output files locally, and return the status and body."""
+        sent = RequestFiles(operation, http_call.fields, self._project, uploads)
+        with ResponseFiles(operation, http_call.fields, emit) as received:
+            http_call.fields.update({name: str(target.absolute()) for name, target in received.targets.items()})
+            options, headers = _build_request_options(http_call), {"accept": received.accept}
             if sent.files:
-                together = MultipartWriter("form-data")
-                given = {"content": sent.body(together, progress)}
-                headers["content-type"] = together.content_type
+                multipart = MultipartWriter("form-data")
+                options = {"content": sent.body(multipart, progress)}
+                headers["content-type"] = multipart.content_type
             try:
                 async with self._http.stream(
-                    asked.method, self._url + asked.path, headers=headers, **given
+                    http_call.method, self._url + http_call.path, headers=headers, **options
                 ) as response:
-                    parts = response.headers.get("content-type", "").startswith("multipart/")
-                    return response.status_code, await (received.read if parts else self._body)(response)
+                    is_multipart = response.headers.get("content-type", "").startswith("multipart/")
+                    return response.status_code, await (received.read if is_multipart else self._read_body)(response)
             except httpx2.HTTPError as error:
-                raise self._unreachable(error) from None
+                raise self._make_connection_error(error) from None
 
-    async def _body(self, response: httpx2.Response) -> bytes:
+    async def _read_body(self, response: httpx2.Response) -> bytes:
         try:
             return await read_body(response.aiter_bytes(), limits.CLIENT_ANSWER_BYTES_MAX, "the response")
         except TooLarge:
-            problem = f"{self._host} answers with more than {limits.CLIENT_ANSWER_BYTES_MAX} bytes"
-            raise Unavailable(problem, "ask for less") from None
+            problem = f"the response of {self._host} exceeds {limits.CLIENT_ANSWER_BYTES_MAX} bytes"
+            raise Unavailable(problem, "request fewer results") from None
 
-    def _unreachable(self, error: httpx2.HTTPError) -> Unavailable:
+    def _make_connection_error(self, error: httpx2.HTTPError) -> Unavailable:
         if isinstance(error, _UNSENT):
-            why = str(error).partition("] ")[2] or str(error) or "no answer"  # without the system's number for it
+            why = str(error).partition("] ")[2] or str(error) or "no answer"  # drop the "[Errno N]" prefix
             return Unavailable(
-                f"{self._host} cannot be reached ({why})", "see whether the node runs, and whether the URL is right"
+                f"cannot connect to {self._host} ({why})",
+                "check that the server is running and that the URL is correct",
             )
-        # Nobody can say whether what was asked for happened.
-        why = "in time" if isinstance(error, httpx2.TimeoutException) else "to its end"
-        return Unavailable(f"{self._host} did not answer {why}", "see what came of it before trying again")
+        # The request may or may not have taken effect.
+        why = "in time" if isinstance(error, httpx2.TimeoutException) else "completely"
+        return Unavailable(
+            f"{self._host} did not respond {why}", "check whether the request took effect before retrying"
+        )
 
 
-def _given(asked: HttpCall) -> dict[str, Any]:
-    return {"params": http.query(asked.fields)} if asked.bodiless else {"json": asked.fields}
+def _build_request_options(http_call: HttpCall) -> dict[str, Any]:
+    return {"params": http.query(http_call.fields)} if http_call.bodiless else {"json": http_call.fields}
 
 
-def _here(answer: Struct) -> Struct:
-    """The answer, with the offline verifier where this machine has it."""
-    return structs.replace(answer, verifier=str(offline_verifier.PATH)) if hasattr(answer, "verifier") else answer
+def _localize_verifier_path(response: Struct) -> Struct:
+    """Replace the server's path of the offline verifier in a response with this machine's."""
+    return structs.replace(response, verifier=str(offline_verifier.PATH)) if hasattr(response, "verifier") else response

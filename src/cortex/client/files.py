@@ -1,4 +1,4 @@
-"""Files of a request to a node: those that it reads are sent along, those that it makes are written here."""
+"""File transfer for requests to a server: input files are uploaded, and output files are written locally."""
 
 import asyncio
 import io
@@ -28,7 +28,7 @@ Emit = Callable[[bytes], None]
 
 
 class RequestFiles:
-    """The files that a request reads, on their way."""
+    """The input files of a request, to be uploaded."""
 
     def __init__(
         self, operation: Operation, fields: dict[str, Any], project: str, uploads: Sequence[SourceFile] = ()
@@ -36,74 +36,77 @@ class RequestFiles:
         self._fields = fields
         self._project = str(fields.get("project") or project)
         read = [field.name for field in file_fields.file_fields(operation.request) if field.use == "read"]
-        # An import has found and named its files already.
+        # An import has already found and named its files.
         self.files = [(read[0], Path(upload.path), upload.name) for upload in uploads] or [
             (field, Path(path), "") for field in read for path in fields.get(field, [])
         ]
 
-    async def body(self, together: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:
-        """The request and its files. One that is not there has no file name, and what it was called as its content."""
-        here = await asyncio.to_thread(document_names.naming_context, current_folder(), self._project, shared=True)
-        yield together.head(REQUEST, kind="application/json") + msgspec.json.encode(self._fields)
-        for field, path, given in self.files:
-            size = await asyncio.to_thread(_size, path)
-            name = given or await asyncio.to_thread(document_names.document_name, path, here)
+    async def body(self, multipart: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:
+        """Yield the request and its files. A missing file is sent without a file name, and with its name as content."""
+        naming = await asyncio.to_thread(document_names.naming_context, current_folder(), self._project, shared=True)
+        yield multipart.head(REQUEST, kind="application/json") + msgspec.json.encode(self._fields)
+        for field, path, upload_name in self.files:
+            size = await asyncio.to_thread(_read_size, path)
+            name = upload_name or await asyncio.to_thread(document_names.document_name, path, naming)
             if size is None:
-                yield together.head(field, "") + name.encode(errors="replace")
+                yield multipart.head(field, "") + name.encode(errors="replace")
                 continue
-            yield together.head(field, name)
+            yield multipart.head(field, name)
             done = 0
-            async for block in _blocks(path):
+            async for block in _read_blocks(path):
                 yield block
                 done += len(block)
                 progress(done, size, f"sending {path.name}")
-        yield together.tail
+        yield multipart.tail
 
 
-def _size(path: Path) -> int | None:
-    """How large a file is; None where there is none. Raises Unavailable for what is no file."""
-    at = files.stat_or_none(path)
-    if at is not None and not path.is_file():
-        raise Unavailable(f"{path} is no file", "give the path of a file")
-    beside = files.stat_or_none(Path(f"{path}-wal"))
-    if beside is not None and beside.st_size:
-        raise Invalid(f"{path} is a database in use: part of it stands in {path.name}-wal", "close what uses it first")
-    return None if at is None else at.st_size
+def _read_size(path: Path) -> int | None:
+    """Return a file's size, or None if it is missing. Raises Unavailable if it is not a regular file."""
+    status = files.stat_or_none(path)
+    if status is not None and not path.is_file():
+        raise Unavailable(f"{path} is not a file", "pass the path of a file")
+    wal = files.stat_or_none(Path(f"{path}-wal"))
+    if wal is not None and wal.st_size:
+        raise Invalid(
+            f"cannot upload {path}: the database is in use, and part of its data is in {path.name}-wal",
+            "close the program that uses it first",
+        )
+    return None if status is None else status.st_size
 
 
-async def _blocks(path: Path) -> AsyncIterator[bytes]:
+async def _read_blocks(path: Path) -> AsyncIterator[bytes]:
     try:
         with await asyncio.to_thread(path.open, "rb") as file:
             while block := await asyncio.to_thread(file.read, limits.HTTP_BLOCK_BYTES):
                 yield block
     except OSError as error:
-        raise Unavailable(f"{path} cannot be read ({error.strerror})", "give a file that you can read") from None
+        raise Unavailable(f"cannot read {path} ({error.strerror})", "check its permissions") from None
 
 
 class ResponseFiles:
-    """The answer to a request, and the files that it made: written whole, or not at all."""
+    """A response and its output files, which are written atomically."""
 
     def __init__(self, operation: Operation, fields: dict[str, Any], emit: Emit | None) -> None:
-        made = [field.name for field in file_fields.file_fields(operation.request) if field.use == "made"]
-        self.targets = {name: Path(fields[name]) for name in made if fields.get(name)}
+        outputs = [field.name for field in file_fields.file_fields(operation.request) if field.use == "made"]
+        self.targets = {name: Path(fields[name]) for name in outputs if fields.get(name)}
         self._emit = emit
-        self._answer = io.BytesIO()
+        self._json_body = io.BytesIO()
         self._folders: dict[str, Path] = {}
         self._stack = ExitStack()
         self._member = ExitStack()
 
     @property
     def accept(self) -> str:
-        """What a node may answer with."""
+        """The value of the Accept header."""
         return "application/json, multipart/mixed" if self.targets or self._emit else "application/json"
 
     def __enter__(self) -> Self:
         for target in self.targets.values():
-            # Said before the node begins to work.
+            # Report these errors before the server starts its work.
             files.refuse_existing(target)
             if files.stat_or_none(target.parent) is None:
                 raise Unavailable(
-                    f"{target.parent} cannot be written (No such file or directory)", "give another folder"
+                    f"cannot write to {target.parent} (No such file or directory)", "choose another folder"
                 )
         return self
 
@@ -113,43 +116,46 @@ class ResponseFiles:
         self._stack.__exit__(kind, error, trace)
 
     async def read(self, response: httpx2.Response) -> bytes:
-        """Take an answer of several parts in. Returns the first of them, which is JSON."""
+        """Read a multipart response, and return its first part, which is JSON."""
         size = 0
         try:
-            apart = MultipartReader(response.headers["content-type"], self._begin)
+            reader = MultipartReader(response.headers["content-type"], self._open_part)
             async for block in response.aiter_bytes(limits.HTTP_BLOCK_BYTES):
                 size += len(block)
                 if size > CLIENT_FILES_BYTES_MAX:
-                    raise Unavailable(f"the answer has more than {CLIENT_FILES_BYTES_MAX} bytes", "ask for less")
-                await asyncio.to_thread(apart.write, block)
-            apart.end()
+                    raise Unavailable(f"the response exceeds {CLIENT_FILES_BYTES_MAX} bytes", "request less data")
+                await asyncio.to_thread(reader.write, block)
+            reader.end()
         except Invalid as error:
-            raise Unavailable(f"the node's answer is not whole: {error.message}", "try again") from None
-        return self._answer.getvalue()
+            raise Unavailable(f"the server's response is incomplete: {error.message}", "try again") from None
+        return self._json_body.getvalue()
 
-    def _begin(self, part: BodyPart) -> Sink:
+    def _open_part(self, part: BodyPart) -> Sink:
         if part.name == ANSWER:
-            return self._answer
+            return self._json_body
         if part.name == STREAM and self._emit is not None:
-            return _Emitting(self._emit)
+            return _EmitSink(self._emit)
         field, _, within = part.name.partition("/")
         target = self.targets.get(field)
         if target is None or within in {".", ".."} or "/" in within or "\\" in within:
-            raise Unavailable("the node answers with a file that nobody asked for", "see what runs there")
+            raise Unavailable(
+                "the server sent a file that was not requested",
+                "check that the URL points to a Cortex server that you trust",
+            )
         if within:
             self._member.close()  # a folder may have more files than a process can keep open
-            return self._member.enter_context(files.new_file(self._folder(field, target) / within))
+            return self._member.enter_context(files.new_file(self._open_folder(field, target) / within))
         return self._stack.enter_context(files.new_file(target))
 
-    def _folder(self, field: str, target: Path) -> Path:
+    def _open_folder(self, field: str, target: Path) -> Path:
         if field not in self._folders:
             self._folders[field] = self._stack.enter_context(files.new_folder(target))
             self._stack.enter_context(self._member)
         return self._folders[field]
 
 
-class _Emitting:
-    """Hands on what an operation streams."""
+class _EmitSink:
+    """A sink that forwards an operation's streamed output."""
 
     def __init__(self, emit: Emit) -> None:
         self.write = emit

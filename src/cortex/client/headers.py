@@ -1,4 +1,4 @@
-"""What a client says of itself with each request."""
+"""The headers that identify a client in each request."""
 
 from pathlib import Path
 from urllib.parse import quote
@@ -10,31 +10,31 @@ from cortex.settings import Settings, known_folders
 
 
 def headers(settings: Settings, project: str, *, for_model: bool = False) -> dict[str, str]:
-    """Its version, the project that it works in, and where they are set its agent and its key."""
-    said = {"user-agent": f"cortex/{__version__}", PROJECT: quote(project, safe="")}
+    """Return headers with the client's version and project, plus its agent name and API key if they are set."""
+    values = {"user-agent": f"cortex/{__version__}", PROJECT: quote(project, safe="")}
     if settings.agent is not None:
-        said[AGENT] = quote(settings.agent, safe="")
+        values[AGENT] = quote(settings.agent, safe="")
     if settings.key is not None:
-        said["authorization"] = f"Bearer {settings.key!s}"
+        values["authorization"] = f"Bearer {settings.key!s}"
     if for_model:
-        said[FOR_MODEL] = "1"
-    return said
+        values[FOR_MODEL] = "1"
+    return values
 
 
 def folder_header(folder: Path | None) -> dict[str, str]:
-    """The folder that it works in, for the node that serves its own file."""
+    """Return the header with the client's working directory, for a server on the same database."""
     return {FOLDER: quote(bytes((folder or Path()).absolute()))}
 
 
 def former_projects_header(settings: Settings, folder: Path) -> dict[str, str]:
-    """The former project names of a folder, for a node that cannot look into it; empty if there are none."""
+    """Return the header with a folder's former project names, if any. A remote server cannot inspect the folder."""
     entry = known_folders.record_folder(settings, folder)
     return {FORMER_PROJECTS: ",".join(quote(name, safe="") for name in entry.former)} if entry and entry.former else {}
 
 
 def missing_key_error(node: str) -> Unauthenticated:
-    """The error for a client that was given a node but no API key."""
+    """Return the error for a client that has a server URL but no API key."""
     return Unauthenticated(
         f"{node} needs an API key, and none is set",
-        "set CORTEX_KEY (the setting `key`); `cortex key create --name NAME` on the node's machine makes one",
+        "set CORTEX_KEY (the setting `key`); to create a key, run `cortex key create --name NAME` on the server",
     )

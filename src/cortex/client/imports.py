@@ -1,4 +1,4 @@
-"""Importing into a node: folders and archives are listed here, and their files are sent a few hundred at a time."""
+"""Importing into a server. Folders and archives are listed locally, and their files are uploaded in batches."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -25,12 +25,12 @@ Ask = Callable[..., Awaitable[Any]]
 
 
 async def import_into_node(ask: Ask, request: ImportFiles, project: str, progress: Progress) -> ImportReport:
-    """Run an import with `ask`, which sends one request. `project` is the one that the client works in."""
-    here = await asyncio.to_thread(
+    """Run an import with `ask`, which sends one request. `project` is the client's current project."""
+    naming = await asyncio.to_thread(
         document_names.naming_context, current_folder(), request.project or project, shared=True
     )
     node = _NodeTarget(ask, request, progress)
-    report = await import_sources(request, node, here, {})
+    report = await import_sources(request, node, naming, {})
     last = node.last_report or report
     return structs.replace(report, project=last.project, pending=last.pending)
 
@@ -45,18 +45,18 @@ class _NodeTarget:
         for source in sources:
             if await asyncio.to_thread(private_marks.has_mark, Path(source.path)):
                 raise Invalid(
-                    f"cannot import into a node: {source.shown} holds private facts",
+                    f"cannot import into a server: {source.shown} contains private facts",
                     "export and import one shared project at a time",
                 )
         reports: list[FileImported] = []
-        one, many = (self._progress, silent) if len(sources) == 1 else (silent, self._progress)
+        byte_progress, file_progress = (self._progress, silent) if len(sources) == 1 else (silent, self._progress)
         for group in _group_sources(sources):
-            many(len(reports), len(sources), "files")
+            file_progress(len(reports), len(sources), "files")
             paths = [source.shown for source in group]
             request = structs.replace(self._request, paths=paths, format=group[0].format, name=None)
-            self.last_report = answer = await self._ask(request, progress=one, uploads=group)
-            reports += answer.files
-            many(len(reports), len(sources), "files")
+            self.last_report = report = await self._ask(request, progress=byte_progress, uploads=group)
+            reports += report.files
+            file_progress(len(reports), len(sources), "files")
         return reports
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
@@ -71,7 +71,7 @@ class _NodeTarget:
         request = EndDocuments(names=[name], project=self._request.project, dry_run=self._request.dry_run)
         try:
             ended = await self._ask(structs.replace(request, missing=True))
-        except Invalid:  # an older node does not know this field
+        except Invalid:  # an older server does not know this field
             ended = await self._ask(request)
         return int(ended.documents[0].facts)
 
@@ -80,8 +80,8 @@ def _group_sources(sources: Sequence[SourceFile]) -> Iterator[list[SourceFile]]:
     group: list[SourceFile] = []
     total = 0
     for source in sources:
-        found = files.stat_or_none(Path(source.path))
-        size = found.st_size if found else 0
+        status = files.stat_or_none(Path(source.path))
+        size = status.st_size if status else 0
         is_full = len(group) == CLIENT_IMPORT_FILES or total + size > CLIENT_IMPORT_BYTES
         if group and (is_full or source.format != group[0].format):
             yield group

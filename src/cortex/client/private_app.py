@@ -1,4 +1,4 @@
-"""A node and the private file as one application, for an MCP server that must not pass everything on."""
+"""A server and the local private database as one application, so that an MCP server keeps private facts local."""
 
 from typing import TypeVar
 
@@ -14,7 +14,7 @@ R = TypeVar("R", bound=Struct)
 
 
 class NodeApp(App):
-    """Its context is that of the private file. Requests go through a client, which routes them."""
+    """An app with the private database's context. Its requests go through a `Client`, which routes them."""
 
     def __init__(self, settings: Settings) -> None:
         super().__init__(open_private_app(settings, face="mcp").context)
@@ -22,7 +22,7 @@ class NodeApp(App):
         self._clients: dict[str, Client] = {}
 
     async def call(self, request: Request[R], *, context: Context | None = None) -> R:
-        """Run a request on the node, on the private file, or on both."""
+        """Run a request on the server, on the private database, or on both."""
         context = context or self.context
         project = context.caller.project
         if project not in self._clients:

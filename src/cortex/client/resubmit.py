@@ -1,4 +1,4 @@
-"""Handing votes in again to a node, from receipts that lie on this machine and are kept up here."""
+"""Resubmitting votes to a server from the receipts on this machine, which are updated afterwards."""
 
 import asyncio
 from typing import Any
@@ -16,63 +16,65 @@ from cortex.votes.receipts.comparison import HeldReceipt
 from cortex.votes.receipts.receipt import AgentReceipt
 
 
-async def resubmit(here: LocalSigner, request: ResubmitVotes) -> Resubmitted | None:
-    """Hand in what the node's log lacks of these receipts; None where none are named, and the node looks at its own."""
+async def resubmit(local_signer: LocalSigner, request: ResubmitVotes) -> Resubmitted | None:
+    """Submit the votes that the server's log lacks. Return None without receipts: the server then uses its own."""
     if not request.receipts:
         return None
     paths = [fields.path_of(name) for name in request.receipts]
-    handed, present = ResubmitTally(), 0
-    for held in await asyncio.to_thread(ballots_in_order, paths):
-        proof = await _proof(here, held.receipt.id)
-        if proof is not None and proof.leaf == held.receipt.leaf:
+    tally, present = ResubmitTally(), 0
+    for stored in await asyncio.to_thread(ballots_in_order, paths):
+        proof = await _fetch_proof(local_signer, stored.receipt.id)
+        if proof is not None and proof.leaf == stored.receipt.leaf:
             present += 1
         else:
-            await _hand_in(here, held, handed)
-    return handed.report(paths, present)
+            await _resubmit_ballot(local_signer, stored, tally)
+    return tally.report(paths, present)
 
 
-async def _proof(here: LocalSigner, vote: str) -> ProofOfVote | None:
-    """The entry of a vote; None where the log lacks it."""
+async def _fetch_proof(local_signer: LocalSigner, vote: str) -> ProofOfVote | None:
+    """Return the proof of a vote, or None if the log lacks it."""
     try:
-        found: ProofOfVote = await here.call(ProveVote(vote=vote, text=False))
+        proof: ProofOfVote = await local_signer.call(ProveVote(vote=vote, text=False))
     except NotFound:
         return None
-    return found
+    return proof
 
 
-async def _hand_in(here: LocalSigner, held: HeldReceipt, handed: ResubmitTally) -> None:
-    given: Any = held.receipt.ballot
-    reason, salt = reason_of(held.receipt)
+async def _resubmit_ballot(local_signer: LocalSigner, stored: HeldReceipt, tally: ResubmitTally) -> None:
+    signed_ballot: Any = stored.receipt.ballot
+    reason, salt = reason_of(stored.receipt)
     try:
         ballot = CastVote(
-            id=str(given.get("fact")),
-            vote=given.get("vote"),
-            ballot=given,
-            sig=held.receipt.sig,
+            id=str(signed_ballot.get("fact")),
+            vote=signed_ballot.get("vote"),
+            ballot=signed_ballot,
+            sig=stored.receipt.sig,
             reason=reason,
             salt=salt,
-            allow_secret=True,  # it was let in once
+            allow_secret=True,  # the reason was accepted before
         )
-        counted: CountedVote = await here.call(ballot)
+        counted: CountedVote = await local_signer.call(ballot)
     except (Unavailable, Corrupt, Internal):
-        raise  # none of the ballots could be handed in now
+        raise  # the other ballots would fail too
     except CortexError as error:
-        anew = isinstance(error, IdConflict) and await _is_voted_anew(here, held.receipt)
-        handed.leave(held.receipt, error, anew=anew)
+        was_recast = isinstance(error, IdConflict) and await _was_recast(local_signer, stored.receipt)
+        tally.leave(stored.receipt, error, anew=was_recast)
         return
-    handed.count(counted, without_reason=given.get("reason_digest") is not None and reason is None)
-    proof = await _proof(here, counted.vote_id)
+    tally.count(counted, without_reason=signed_ballot.get("reason_digest") is not None and reason is None)
+    proof = await _fetch_proof(local_signer, counted.vote_id)
     if proof is not None:
-        told = AgentReceipt.of_leaf(proof.leaf.encode(), promise=counted.promise, proof=proof.proof)
-        again = structs.replace(told, reason=held.receipt.reason, salt=held.receipt.salt)
-        await asyncio.to_thread(receipt_file.append, held.path, again)
+        receipt = AgentReceipt.of_leaf(proof.leaf.encode(), promise=counted.promise, proof=proof.proof)
+        updated = structs.replace(receipt, reason=stored.receipt.reason, salt=stored.receipt.salt)
+        await asyncio.to_thread(receipt_file.append, stored.path, updated)
 
 
-async def _is_voted_anew(here: LocalSigner, receipt: AgentReceipt) -> bool:
-    """Whether the agent cast another vote on the same fact under the id of this ballot."""
+async def _was_recast(local_signer: LocalSigner, receipt: AgentReceipt) -> bool:
+    """Check whether the agent cast another vote on the same fact with this ballot's id."""
     cursor: str | None = None
     while True:
-        page: VoteHistory = await here.call(ReadVoteHistory(fact=str(receipt.ballot.get("fact")), cursor=cursor))
+        page: VoteHistory = await local_signer.call(
+            ReadVoteHistory(fact=str(receipt.ballot.get("fact")), cursor=cursor)
+        )
         if any((vote.vote_id, vote.agent) == (receipt.id, receipt.ballot.get("agent")) for vote in page.entries):
             return True
         if page.next is None:

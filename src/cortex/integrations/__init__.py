@@ -1,1 +1,1 @@
-"""The programs in which agents work: what Cortex writes into their configuration, and what they are told."""
+"""Integration with clients such as Claude Code and Codex: installing Cortex into them, and running their hooks."""

@@ -1,4 +1,4 @@
-"""Check for `cortex doctor` whether a client's model sees the tools and may use them."""
+"""The `cortex doctor` check of whether a client's model can see the tools and may use them."""
 
 from collections.abc import Collection
 from typing import NamedTuple
@@ -8,7 +8,7 @@ from cortex.integrations.tool_access import ToolAccess
 
 
 class AccessReport(NamedTuple):
-    """Findings and the commands that change them. A choice of the user is a finding, but never a failure."""
+    """Findings, and the commands that fix them. A deliberate choice by the user is a finding but not a failure."""
 
     ok: bool
     findings: list[str]
@@ -18,15 +18,15 @@ class AccessReport(NamedTuple):
 def check_access(
     host: ClientProgram, access: ToolAccess, granted: Collection[str], install: str, *, is_own: bool
 ) -> AccessReport:
-    """Judge the access, given the tools that the user agreed to and the `install` command for this client.
+    """Evaluate tool access, given the tools that the user allowed and the `install` command for this client.
 
-    An entry that is not the user's own came with the project, so it is not theirs to upgrade.
+    If `is_own` is false, the entry came with the project, so the user is not expected to upgrade it.
     """
     visibility = {
         "visible": ["the tools are visible"],
         "deferred": ["the tools are not visible until the model searches for them"],
         "declined": [f"the tools are not visible, because you set {' and '.join(host.servers.visible)}"],
-        "too_many": ["the tools are not visible, because the set `all` is too large for every request"],
+        "too_many": ["the tools are not visible, because the tool set `all` is too large to send with every request"],
         "unknown": [],
     }
     findings = visibility[access.visibility]
@@ -37,7 +37,7 @@ def check_access(
         findings.append(f"you allowed {', '.join(lost)}, but the permission is gone")
         hints.append(f"`{install} --allow-tools` restores the permission, and --no-allow-tools withdraws your consent")
     elif undecided and not access.asks_by_default:
-        findings.append(f"they are allowed without a prompt by the defaults of {host.title}")
+        findings.append(f"{host.title} allows the tools without a prompt by default")
         hints.append(f"`{install} --allow-tools` keeps storing allowed if you choose a stricter approval mode")
     elif undecided:
         is_all = len(undecided) == len(access.rules)

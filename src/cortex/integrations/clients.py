@@ -1,7 +1,7 @@
-"""The hosts that Cortex knows, by the name that `--client` takes. Hooks read this in a hurry: it imports nothing heavy.
+"""The supported clients, by their `--client` names. Hooks import this module, so it imports nothing heavy.
 
-DESIGN.md has where each of these facts comes from. `config_paths.py` knows what stands for `{…}` in a path; a path
-without lies in the project. Of several files for one thing, each is written whose folder is there, or else the first.
+DESIGN.md records how each client behaves. `config_paths.py` expands `{…}` in a path, and a path without it is relative
+to the project. If several files are listed, each one whose folder exists is written, or else the first.
 """
 
 from collections.abc import Mapping
@@ -11,23 +11,23 @@ from cortex.base.system import machine
 
 
 class Files(NamedTuple):
-    """Where a host looks for something in each scope; nothing where it does not."""
+    """The paths that a client reads in each scope. A scope that it does not support is empty."""
 
     user: tuple[str, ...] = ()
     project: tuple[str, ...] = ()
 
 
-# What a host reads: plain JSON, that with comments, with trailing commas too, or TOML. Of what a host does not read, it
-# drops the whole file. Where nobody knows, it is `commas`: that refuses the least.
+# The syntax that a client accepts: strict JSON, JSON with comments, JSON with comments and trailing commas, or TOML. A
+# client ignores the whole file if it cannot parse it. If the syntax is unknown, use `commas`, the most lenient.
 Form: TypeAlias = Literal["json", "comments", "commas", "toml"]
 
 
 class Servers(NamedTuple):
-    """Where a host keeps its MCP servers, under which key, and whether it wants `"type": "stdio"`.
+    """The location and format of a client's MCP server entries. `typed` entries need `"type": "stdio"`.
 
-    `locked` files are written by the host all the time, each time under a lock: a folder beside it, with `.lock` added.
-    `visible` are the fields of an entry that keep its tools out of the client's deferred tool search. `wait_key` is the
-    top-level setting for how many milliseconds the client waits for servers before its first request.
+    The client rewrites `locked` files constantly, under a lock: a folder with the file's name plus `.lock`. `visible`
+    are the fields of an entry that keep its tools out of the client's deferred tool search. `wait_key` is the top-level
+    setting for how many milliseconds the client waits for servers before its first request.
     """
 
     files: Files
@@ -53,10 +53,11 @@ class Approvals(NamedTuple):
 
 
 class Hooks(NamedTuple):
-    """Where a host keeps its hooks, and in which form.
+    """The location and format of a client's hooks.
 
-    `grouped` hooks stand in groups that share a matcher; `typed` ones say that they are a command. `per_second` is the
-    unit of their timeouts. `top` is a file whose events stand at the top instead of under `hooks`.
+    `grouped` hooks are listed in groups that share a matcher. `typed` hooks need `"type": "command"`. `per_second` is
+    the number of timeout units in a second. `top` names a file whose events are top-level keys instead of under
+    `hooks`.
     """
 
     files: Files
@@ -69,20 +70,23 @@ class Hooks(NamedTuple):
 
 
 class ToolHook(NamedTuple):
-    """An event before or after a tool, and the tools that it is for; None where the hook itself has to tell."""
+    """An event before or after a tool call. `matcher` selects the tools, or is None if the hook must filter them."""
 
     event: str
     matcher: str | None = None
 
 
 class ClientProgram(NamedTuple):
-    """A program in which agents work.
+    """A client, such as Claude Code.
 
-    `events` are the hooks that Cortex asks for, named as the host names them, with the seconds that each may take. The
-    command behind one is `cortex hook NAME EVENT`. `rules` are read at every start, for hosts whose hooks alone do not
-    reach the model for sure; files called AGENTS.md belong to others too and get a section. `todo` is what is left to
-    the person, in a project `project_todo`, and for hooks besides `hooks_todo`. One that is not `marked` reads no file
-    that begins with a byte order mark. `edit_hook` and `shell_hook` are installed with `--code`.
+    `events` maps the hooks to install, by the client's event names, to their timeouts in seconds. Each one runs `cortex
+    hook NAME EVENT`. `edit_hook` and `shell_hook` are installed with `--code`.
+
+    `rules` files are read at every start, and are for clients whose hook output may not reach the model. AGENTS.md is
+    shared with other tools, so Cortex adds only a section to it.
+
+    `todo` is the step left for the user, `project_todo` replaces it in a project, and `hooks_todo` is added for hooks.
+    `marked` is false if the client cannot read a file that begins with a byte order mark.
     """
 
     name: str
@@ -116,7 +120,7 @@ HOSTS: tuple[ClientProgram, ...] = (
             locked=True,
             visible={"alwaysLoad": True},
         ),
-        # The project's settings.json is shared with others, on whose machines the command would not be there.
+        # The project's settings.json is shared with other people, whose machines would not have this command.
         Hooks(Files(("{claude}/settings.json",), (".claude/settings.local.json",))),
         {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 10},
         skills=Files(("{claude}/skills/cortex/SKILL.md",), (".claude/skills/cortex/SKILL.md",)),
@@ -150,7 +154,7 @@ HOSTS: tuple[ClientProgram, ...] = (
         {"sessionStart": 10, "beforeSubmitPrompt": 10, "preCompact": 10, "stop": 10, "sessionEnd": 10},
         rules=Files(project=(".cursor/rules/cortex.mdc",)),
         skills=Files(("{home}/.cursor/skills/cortex/SKILL.md",), (".cursor/skills/cortex/SKILL.md",)),
-        todo="see that the server is on, under Customize > MCPs",
+        todo="check that the server is enabled under Customize > MCPs",
         edit_hook=ToolHook("postToolUse", "Write|Delete|Shell"),
         # No shell hook: every event before a command must answer with a permission decision.
     ),
@@ -205,13 +209,13 @@ HOSTS: tuple[ClientProgram, ...] = (
             wait_key="mcp_optional_startup_grace_ms",
         ),
         Hooks(Files(("{codex}/hooks.json",), (".codex/hooks.json",))),
-        # More than 3 seconds at the end of a session gives a warning at every start.
+        # A SessionEnd timeout above 3 seconds causes a warning at every start.
         {"SessionStart": 10, "UserPromptSubmit": 10, "PreCompact": 10, "Stop": 10, "SessionEnd": 3},
         rules=Files(("{codex}/AGENTS.md",), ("AGENTS.md",)),
         skills=Files(("{codex}/skills/cortex/SKILL.md",), (".codex/skills/cortex/SKILL.md",)),
         todo="start a new session",
-        project_todo="start `codex` here, and trust the folder when it asks: until then it reads nothing of this",
-        hooks_todo="open `/hooks` there and trust them: until then none of them runs",
+        project_todo="start `codex` here and trust the folder when it asks; until then, Codex ignores these files",
+        hooks_todo="open `/hooks` there and trust the hooks; until then, they do not run",
         edit_hook=ToolHook("PostToolUse", "apply_patch|Bash"),
         shell_hook=ToolHook("PreToolUse", "Bash"),
         approvals=Approvals("tables", Files(("{codex}/config.toml",), (".codex/config.toml",)), form="toml"),
@@ -221,14 +225,14 @@ HOSTS: tuple[ClientProgram, ...] = (
         "Gemini CLI",
         Servers(Files(("{gemini}/settings.json",), (".gemini/settings.json",)), form="comments"),
         Hooks(Files(("{gemini}/settings.json",), (".gemini/settings.json",)), form="comments", per_second=1000),
-        # PreCompress comes before every turn of the model, whether anything is compressed or not.
+        # No PreCompress hook: it fires before every model turn, even if nothing is compressed.
         {"SessionStart": 10, "BeforeAgent": 10, "AfterAgent": 10, "SessionEnd": 10},
         skills=Files(("{gemini}/skills/cortex/SKILL.md",), (".gemini/skills/cortex/SKILL.md",)),
-        todo="start it anew, in a folder that it trusts",
+        todo="restart it in a folder that it trusts",
         marked=False,
         edit_hook=ToolHook("AfterTool", "write_file|replace|run_shell_command"),
         shell_hook=ToolHook("BeforeTool", "run_shell_command"),
-        # It ignores the policies of a project.
+        # Gemini CLI ignores a project's policy files.
         approvals=Approvals(
             "policies",
             Files(("{gemini}/policies/cortex.toml",), (".gemini/settings.json",)),
@@ -242,5 +246,5 @@ BY_NAME: Mapping[str, ClientProgram] = {host.name: host for host in HOSTS}
 
 
 def agent_name(host: str) -> str:
-    """The name that agents of a host write under: `claude-code@laptop`."""
+    """Return the author name of a client's agents, such as `claude-code@laptop`."""
     return machine.name_agent_here(host)

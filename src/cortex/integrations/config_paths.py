@@ -1,4 +1,4 @@
-"""Where the files of a host lie on this machine."""
+"""The locations of a client's configuration files on this machine."""
 
 import os
 import sys
@@ -16,7 +16,7 @@ Scope: TypeAlias = Literal["user", "project"]
 
 
 class MachinePaths(NamedTuple):
-    """The person's home, the project's folder, the environment, and the system, as Python names it."""
+    """The user's home, the project's folder, the environment, and `sys.platform`."""
 
     home: Path
     project: Path
@@ -25,28 +25,28 @@ class MachinePaths(NamedTuple):
 
 
 def this_machine() -> MachinePaths:
-    """The machine and the project that we are in. Raises Unavailable where no home is known."""
+    """Return the paths of this machine and the current project. Raises Unavailable if there is no home folder."""
     home = project_detection.user_home()
     if home is None:
-        raise Unavailable("no home directory is known", "set HOME")
+        raise Unavailable("cannot find your home folder", "set HOME")
     folder = current_folder()
     return MachinePaths(home, project_detection.repository_root(folder, home=home) or folder, os.environ, sys.platform)
 
 
 def files_to_write(files: Files, scope: Scope, ground: MachinePaths) -> list[Path]:
-    """The files to write: each whose folder is there, or else the first that this machine can have."""
+    """Return each file whose folder exists, or else the first that applies to this machine."""
     paths = all_files(files, scope, ground)
     return [path for path in paths if path.parent.is_dir()] or paths[:1]
 
 
 def all_files(files: Files, scope: Scope, ground: MachinePaths) -> list[Path]:
-    """All files where the host may look, on this machine."""
+    """Return all the files that a client may read in a scope on this machine."""
     if scope == "project":
         return [ground.project / name for name in files.project]
     folders = client_folders.client_folders(ground.home, ground.environ, ground.system)
-    found = []
+    paths = []
     for name in files.user:
-        stands, _, rest = name.removeprefix("{").partition("}/")
-        if (folder := folders[stands]) is not None:
-            found.append(folder / rest)
-    return found
+        placeholder, _, rest = name.removeprefix("{").partition("}/")
+        if (folder := folders[placeholder]) is not None:
+            paths.append(folder / rest)
+    return paths

@@ -1,4 +1,4 @@
-"""What files of others were before Cortex changed them, kept in its home until they are put back."""
+"""Backups of the configuration files that Cortex changed. They stay in the Cortex home until they are restored."""
 
 import hashlib
 import os
@@ -23,7 +23,7 @@ _NO_GRANT = GrantRecord()
 
 
 class FileBackup(NamedTuple):
-    """A file before Cortex changed it, None where there was none, and the digest of what Cortex made of it."""
+    """A file's original content (None if it did not exist), and the digest of what Cortex wrote to it."""
 
     content: bytes | None
     written: str
@@ -31,7 +31,7 @@ class FileBackup(NamedTuple):
 
 
 class _Record(Struct, frozen=True):
-    """What is remembered beside the copy: also whose the file is, and the folders that were made for it."""
+    """The metadata of a backup, including the folders that Cortex created. `private` is false for a project's file."""
 
     path: str
     written: str
@@ -42,59 +42,58 @@ class _Record(Struct, frozen=True):
 
 
 def files_in_projects(home: Path) -> set[Path]:
-    """The files of projects that Cortex changed and did not put back."""
-    kept = [_read(record) for record in (home / _FOLDER).glob("*.json")]
-    return {Path(record.path) for record in kept if record is not None and not record.private}
+    """Return the project files that Cortex changed and has not restored."""
+    records = [_read(record) for record in (home / _FOLDER).glob("*.json")]
+    return {Path(record.path) for record in records if record is not None and not record.private}
 
 
 def load(home: Path, target: Path) -> FileBackup | None:
-    """What the file was before; None where nothing is remembered, or no longer to be read."""
-    record = _record(home, target)
+    """Return the backup of a file, or None if there is none or it cannot be read."""
+    record = _load_record(home, target)
     if record is None:
         return None
     try:
         content = copy_path(home, target).read_bytes() if record.existed else None
-    except OSError:  # somebody tidied up: nobody knows any more
+    except OSError:  # the copy was deleted, so the original content is unknown
         return None
     return FileBackup(content, record.written, record.granted)
 
 
 def digest(data: bytes) -> str:
-    """What a file is recognised by."""
     return hashlib.sha256(data).hexdigest()
 
 
 def copy_path(home: Path, target: Path) -> Path:
-    """Where the file lies as it was before."""
+    """Return the path of a file's backup copy."""
     return home / _FOLDER / f"{digest(os.fsencode(target))[:12]}-{target.name.lstrip('.')}"
 
 
 def save(home: Path, target: Path, before: bytes | None, after: bytes, folders: list[Path], *, private: bool) -> None:
-    """Remember a file that is about to be written, and the folders that are made for it. Raises OSError.
+    """Back up a file that is about to be written, and record the folders created for it. Raises OSError.
 
-    It is `private` to the person, or that of a project.
+    `private` is true for a user's file and false for a project's.
     """
-    copy, last = copy_path(home, target), _record(home, target)
+    copy, previous = copy_path(home, target), _load_record(home, target)
     copy.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     if before is not None:
         files.replace_whole(copy, before)
-    made = [str(folder) for folder in folders] or ([] if last is None else last.folders)
-    granted = _NO_GRANT if last is None else last.granted
-    _save_record(home, _Record(str(target), digest(after), before is not None, made, private, granted))
+    created_folders = [str(folder) for folder in folders] or ([] if previous is None else previous.folders)
+    granted = _NO_GRANT if previous is None else previous.granted
+    _save_record(home, _Record(str(target), digest(after), before is not None, created_folders, private, granted))
 
 
 def save_granted(home: Path, target: Path, granted: GrantRecord) -> None:
     """Record which tools Cortex allowed in a file that it has changed. Raises OSError."""
-    record = _record(home, target)
+    record = _load_record(home, target)
     if record is not None and record.granted != granted:
         _save_record(home, structs.replace(record, granted=granted))
 
 
 def delete(home: Path, target: Path) -> None:
-    """Take away what is remembered, and where the file is gone the folders that were made for it and hold nothing."""
-    record = _record(home, target)
+    """Delete a backup. If the file no longer exists, also remove the empty folders that were created for it."""
+    record = _load_record(home, target)
     copy_path(home, target).unlink(missing_ok=True)
-    _record_of(home, target).unlink(missing_ok=True)
+    _locate_record(home, target).unlink(missing_ok=True)
     for folder in record.folders if record is not None and not target.exists() else []:
         try:
             Path(folder).rmdir()
@@ -103,7 +102,7 @@ def delete(home: Path, target: Path) -> None:
 
 
 def _pass_on_folder(home: Path, folder: str) -> None:
-    """Leave a folder that Cortex created to its other files in there, so that the last one removes it."""
+    """Record a folder that Cortex created in the backups of its other files, so that the last one removes it."""
     for record in map(_read, (home / _FOLDER).glob("*.json")):
         if record is not None and Path(record.path).is_relative_to(folder) and folder not in record.folders:
             deepest_first = sorted([*record.folders, folder], key=len, reverse=True)
@@ -111,21 +110,21 @@ def _pass_on_folder(home: Path, folder: str) -> None:
 
 
 def _save_record(home: Path, record: _Record) -> None:
-    files.replace_whole(_record_of(home, Path(record.path)), msgspec.json.encode(record))
+    files.replace_whole(_locate_record(home, Path(record.path)), msgspec.json.encode(record))
 
 
-def _record(home: Path, target: Path) -> _Record | None:
-    return _read(_record_of(home, target))
+def _load_record(home: Path, target: Path) -> _Record | None:
+    return _read(_locate_record(home, target))
 
 
 def _read(record: Path) -> _Record | None:
-    """A record; None where there is none, or it is something else, such as a copy."""
+    """Decode a record. Return None if the file is missing or is not a record, such as the copy of a JSON file."""
     try:
         return msgspec.json.decode(record.read_bytes(), type=_Record)
     except (OSError, msgspec.DecodeError):
         return None
 
 
-def _record_of(home: Path, target: Path) -> Path:
+def _locate_record(home: Path, target: Path) -> Path:
     copy = copy_path(home, target)
     return copy.with_name(f"{copy.name}.json")

@@ -1,4 +1,4 @@
-"""Which clients this machine has, for `cortex install` without `--client`."""
+"""Detection of the clients on this machine, for `cortex install` without `--client`."""
 
 import os
 import shutil
@@ -6,7 +6,7 @@ import shutil
 from cortex.integrations.clients import HOSTS, ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, all_files
 
-# A client's commands, and the files and folders that it makes when it first runs.
+# Each client's commands, and the files and folders that it creates when it first runs.
 _TRACES = {
     "claude-code": (("claude",), ("{claude}/", "{claude-state}/.claude.json")),
     "claude-desktop": ((), ("{config}/Claude", "{store}/Claude")),
@@ -19,7 +19,7 @@ _TRACES = {
 
 
 def find_clients(machine: MachinePaths) -> list[ClientProgram]:
-    """The clients that are on the PATH or have a configuration. None of them is started."""
+    """Return the clients that are on the PATH or have a configuration, without starting any."""
     return [client for client in HOSTS if _is_present(client, machine)]
 
 

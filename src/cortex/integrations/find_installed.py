@@ -1,4 +1,4 @@
-"""The chain from a host to memory, as its files have it: which command of ours stands there, and what is wrong."""
+"""Discovery of the Cortex commands in clients' configuration files, and of problems with them."""
 
 import re
 import shutil
@@ -28,15 +28,15 @@ from cortex.settings import project_detection
 
 _PYTHON = re.compile(r"(?:python|pypy)[\d.]*[tw]?(?:\.exe)?", re.IGNORECASE)
 _CORTEX = re.compile(r"cortex(?:-memory)?(?:\.exe)?", re.IGNORECASE)
-# All that hosts pass on of their own environment to a server, and some nothing more.
-_PASSED_ON = re.compile(
+# The variables that all clients pass from their own environment to an MCP server. Some pass no others.
+_INHERITED_VARIABLES = re.compile(
     "HOME|LOGNAME|PATH|SHELL|TERM|USER|APPDATA|HOMEDRIVE|HOMEPATH|LOCALAPPDATA|PATHEXT|PROCESSOR_ARCHITECTURE"
     "|SYSTEMDRIVE|SYSTEMROOT|TEMP|USERNAME|USERPROFILE"
 )
 
 
 class InstalledEntry(NamedTuple):
-    """A file in which a host may have our server or our hooks; `remembered` where `cortex install` wrote them."""
+    """A client's file that may contain Cortex's server or hooks. `remembered` is true if `cortex install` wrote it."""
 
     host: ClientProgram
     scope: Scope
@@ -44,26 +44,27 @@ class InstalledEntry(NamedTuple):
     path: Path
     remembered: bool
     keeps: bool = True
-    # Of a server: whether the model sees its tools and may use them.
+    # For a server: whether the model can see its tools and may use them.
     access: AccessReport | None = None
 
     @property
     def name(self) -> str:
-        """What people call it."""
+        """The name to show to the user."""
         return f"{self.host.title} {self.kind}{' in this project' if self.scope == 'project' else ''}"
 
     @property
     def mending(self) -> str:
-        """The command that writes it anew."""
+        """The command that reinstalls this entry."""
         scope = " --scope project" if self.scope == "project" else ""
         hooks = (" --hooks" if self.keeps else f" --hooks {NO_KEEP}") if self.kind == "hooks" else ""
         return f"`cortex install --client {self.host.name}{scope}{hooks}`"
 
 
 class TestableCommand(NamedTuple):
-    """A command of ours: what to start, what it finds in its environment, and the file or node that it remembers in.
+    """A Cortex command to test, its environment, and the database or server URL that it is configured to use.
 
-    Settings are left out of both: it is not to be started on somebody's memory. `note` is for the user.
+    Cortex settings are removed from the command and the environment, so that a test never touches real data. `note` is
+    for the user.
     """
 
     words: tuple[str, ...]
@@ -73,78 +74,79 @@ class TestableCommand(NamedTuple):
 
 
 class SkipReason(NamedTuple):
-    """Why a command is not started."""
+    """The reason for not testing a command."""
 
     why: str
 
 
-# An error is what is wrong, with what mends it.
+# An error describes a broken entry, and its hint says how to fix it.
 Found: TypeAlias = TestableCommand | SkipReason | CortexError
 
 
 def find_installed(home: Path, ground: MachinePaths) -> list[tuple[InstalledEntry, Found]]:
-    """What there is of Cortex in the files of all hosts, for the person and for the project."""
-    found: dict[str, tuple[InstalledEntry, Found]] = {}
-    for link in _links(home, ground):
+    """Return the Cortex entries in the user and project files of all clients."""
+    entries: dict[str, tuple[InstalledEntry, Found]] = {}
+    for link in _list_candidates(home, ground):
         try:
-            there = _read(link, ground)
-            access = None if there is None else _check_tools(link, home, ground)
+            command = _read(link, ground)
+            access = None if command is None else _check_tools(link, home, ground)
         except CortexError as error:
-            # A damaged file that holds both server and hooks is told of once.
-            found.setdefault(error.message, (link, error))
+            # Report a damaged file only once, even if it has both the server and the hooks.
+            entries.setdefault(error.message, (link, error))
         else:
-            if there is not None:
-                found[f"{link.kind} {link.path}"] = link._replace(access=access), there
-    return list(found.values())
+            if command is not None:
+                entries[f"{link.kind} {link.path}"] = link._replace(access=access), command
+    return list(entries.values())
 
 
 def _check_tools(link: InstalledEntry, home: Path, ground: MachinePaths) -> AccessReport | None:
-    """Whether the tools of a server are visible and allowed in the current project."""
+    """Check whether a server's tools are visible and allowed in the current project."""
     if link.kind != "server":
         return None
     text = reversible_edit.text_of(link.path) or ""
-    chosen = settings.load(flags={"home": str(home)}, environ=_passed_on(ground), cwd=ground.project)
+    chosen = settings.load(flags={"home": str(home)}, environ=_filter_inherited_variables(ground), cwd=ground.project)
     access = tool_access.read_access(link.host, "project", ground, chosen, text, {})
     granted = tool_permissions.list_granted(link.host, link.scope, ground, home)
     is_own = link.remembered or link.scope == "user"
     return check_access(link.host, access, granted, link.mending.strip("`"), is_own=is_own)
 
 
-def _passed_on(ground: MachinePaths) -> dict[str, str]:
-    return {name: value for name, value in ground.environ.items() if _PASSED_ON.fullmatch(name)}
+def _filter_inherited_variables(ground: MachinePaths) -> dict[str, str]:
+    return {name: value for name, value in ground.environ.items() if _INHERITED_VARIABLES.fullmatch(name)}
 
 
-def _links(home: Path, ground: MachinePaths) -> list[InstalledEntry]:
-    links: dict[tuple[str, Path], InstalledEntry] = {}
+def _list_candidates(home: Path, ground: MachinePaths) -> list[InstalledEntry]:
+    entries: dict[tuple[str, Path], InstalledEntry] = {}
     scopes: tuple[Scope, ...] = ("user", "project")
     for host in HOSTS:
         for scope in scopes:
-            own = config_paths.all_files(host.servers.files, scope, ground)
+            server_paths = config_paths.all_files(host.servers.files, scope, ground)
             hooks = [] if host.hooks is None else config_paths.all_files(host.hooks.files, scope, ground)
-            for path in own:
-                # In the home folder the project's files may be the person's.
-                links.setdefault(
-                    ("server", path), InstalledEntry(host, scope, "server", path, _is_remembered(home, path))
+            for path in server_paths:
+                # If the project is the home folder, its files may also be the user's.
+                entries.setdefault(
+                    ("server", path), InstalledEntry(host, scope, "server", path, _has_backup(home, path))
                 )
             for path in hooks:
-                # Of a file with both nobody knows whether hooks were wanted.
-                known = path not in own and _had_hooks(home, path)
-                links.setdefault(("hooks", path), InstalledEntry(host, scope, "hooks", path, known))
-    return list(links.values())
+                # If one file holds both the server and the hooks, its backup does not show whether hooks were
+                # installed.
+                had_hooks = path not in server_paths and _had_hooks(home, path)
+                entries.setdefault(("hooks", path), InstalledEntry(host, scope, "hooks", path, had_hooks))
+    return list(entries.values())
 
 
-def _is_remembered(home: Path, path: Path) -> bool:
+def _has_backup(home: Path, path: Path) -> bool:
     return file_backup.load(home, project_detection.resolve_path(path)) is not None
 
 
 def _had_hooks(home: Path, path: Path) -> bool:
-    """Whether Cortex wrote hooks to a file, which it may also have changed only to allow tools."""
+    """Check whether Cortex wrote hooks to a file. It may also have changed the file only to allow tools."""
     backup = file_backup.load(home, project_detection.resolve_path(path))
     return backup is not None and (backup.granted.has_hooks or not backup.granted.tools)
 
 
 def _read(link: InstalledEntry, ground: MachinePaths) -> TestableCommand | SkipReason | None:
-    """Our command in a file; None where nothing of ours is to be expected. Raises what is wrong with it."""
+    """Return the Cortex command in a file, or None if none is expected there. Raises if the entry is broken."""
     try:
         text = reversible_edit.text_of(link.path, marked=link.host.marked)
     except CortexError:
@@ -154,25 +156,27 @@ def _read(link: InstalledEntry, ground: MachinePaths) -> TestableCommand | SkipR
     if not link.remembered and "cortex" not in (text or ""):
         return None
     with reversible_edit.name_file_in_errors(link.path):
-        return (_server if link.kind == "server" else _hooks)(link, text or "", ground)
+        return (_read_server if link.kind == "server" else _read_hooks)(link, text or "", ground)
 
 
-def _server(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCommand | SkipReason | None:
+def _read_server(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCommand | SkipReason | None:
     entry = mcp_entry.read_entry(link.host, text)
     if not mcp_entry.is_server(entry):
         if not link.remembered:
-            return None  # somebody else's
+            return None  # not a Cortex server
         if entry is None:
-            raise _gone(link, "Cortex was installed there, and its server is gone")
-        raise Conflict("another server is named cortex there", f"rename that one, then {link.mending}")
+            raise _make_missing_error(link, "Cortex was installed there, but its server entry is missing")
+        raise Conflict(
+            "the name cortex is used by another server there", f"rename that server, then run {link.mending}"
+        )
     environment = {
         name: value for name, value in members_of(members_of(entry).get("env")).items() if isinstance(value, str)
     }
     words = [str(word) for word in (members_of(entry).get("command", ""), *elements_of(members_of(entry).get("args")))]
-    return _command(link, words, ["mcp", "start"], environment, ground)
+    return _parse_command(link, words, ["mcp", "start"], environment, ground)
 
 
-def _hooks(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCommand | SkipReason | None:
+def _read_hooks(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCommand | SkipReason | None:
     lines = hooks_entry.installed_commands(link.host, link.path, text)
     if not lines and not link.remembered:
         return None
@@ -184,46 +188,46 @@ def _hooks(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCom
     # Earlier versions installed no prompt hook, no shell hook, and with --no-keep none for compactions.
     newer = {"prompt", "shell"} if link.keeps else {"prompt", "shell", "compact"}
     if any(events.action_for(event) not in newer for event in missing):
-        raise _gone(link, f"our hook is gone behind {', '.join(missing)}")
+        raise _make_missing_error(link, f"the Cortex hook is missing for {', '.join(missing)}")
     event = next(event for event in link.host.events if events.action_for(event) == "recall")
-    command = _command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, ground)
+    command = _parse_command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, ground)
     if missing and isinstance(command, TestableCommand):
         lacks_shell = any(events.action_for(event) == "shell" for event in missing)
-        purpose = "keeps uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
+        purpose = "saves uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
         return command._replace(note=f"no hook {purpose} yet: {link.mending} adds it")
     return command
 
 
-def _gone(link: InstalledEntry, told: str) -> NotFound:
-    undoing = f"`cortex uninstall --client {link.host.name} --scope {link.scope}`"
-    return NotFound(told, f"{link.mending}; or {undoing}, if that was meant")
+def _make_missing_error(link: InstalledEntry, message: str) -> NotFound:
+    uninstall = f"`cortex uninstall --client {link.host.name} --scope {link.scope}`"
+    return NotFound(message, f"run {link.mending}, or {uninstall} if you removed it on purpose")
 
 
-def _command(
-    link: InstalledEntry, words: list[str], deed: list[str], environment: dict[str, str], ground: MachinePaths
+def _parse_command(
+    link: InstalledEntry, words: list[str], expected: list[str], environment: dict[str, str], ground: MachinePaths
 ) -> TestableCommand | SkipReason:
-    """The command, if it is surely ours. Raises what is wrong with its program or its settings."""
-    program = _program(words)
-    given, flags = split_options(words[len(program) :])
-    # A server may have options besides, a hook has none.
-    if not program or (given[:2] if link.kind == "server" else given) != deed:
-        return SkipReason(f"{link.path} starts it in a way of its own, by {words[0] or 'no command'}")
+    """Return the command to test if it is certainly Cortex. Raises if its program or settings are invalid."""
+    program = _extract_program(words)
+    arguments, flags = split_options(words[len(program) :])
+    # A server may have extra options, but a hook may not.
+    if not program or (arguments[:2] if link.kind == "server" else arguments) != expected:
+        return SkipReason(f"{link.path} starts Cortex with a custom command ({words[0] or 'no command'})")
     if shutil.which(words[0]) is None:
-        raise NotFound(f"{words[0]} cannot be started: it is gone, or no program", link.mending)
+        raise NotFound(f"cannot start {words[0]}: it is missing or not executable", link.mending)
     if link.scope == "project":
         if words[0] != sys.executable:
-            return SkipReason(f"{link.path} names {words[0]}, and what a project names may come from others")
+            return SkipReason(f"{link.path} runs {words[0]}, and a project's files may come from an untrusted source")
         environment = {name: value for name, value in environment.items() if name.startswith("CORTEX_")}
-    environment = _passed_on(ground) | environment
+    environment = _filter_inherited_variables(ground) | environment
     chosen = settings.load(flags=flags, environ=environment, cwd=ground.project)
     others = {name: value for name, value in environment.items() if not name.startswith("CORTEX_")}
-    return TestableCommand((*program, *given), others, chosen.url or str(chosen.db))
+    return TestableCommand((*program, *arguments), others, chosen.url or str(chosen.db))
 
 
-def _program(words: list[str]) -> list[str]:
-    """The words that start our command line; none where something else is started."""
+def _extract_program(words: list[str]) -> list[str]:
+    """Return the leading words that start Cortex, or [] if the command starts something else."""
     name = PurePosixPath(words[0].replace("\\", "/")).name
-    if "$" in words[0]:  # a variable of the host
+    if "$" in words[0]:  # a variable that the client expands
         return []
     if _CORTEX.fullmatch(name):
         return words[:1]

@@ -21,7 +21,8 @@ from cortex.errors import Conflict, NotFound, Unavailable
 
 _Scope = Literal["user", "project"]
 
-# Not 1, with which Python also ends when Cortex is gone: git would show a conflict in a file without markers.
+# Not 1, because Python also exits with 1 if Cortex is uninstalled. Git would then report a conflict in a file without
+# markers.
 EXIT_CONFLICTS = 100
 EXIT_LEFT_TO_GIT = 101
 
@@ -29,26 +30,26 @@ _DRIVER = "cortex"
 _SECTION = f"merge.{_DRIVER}"
 _CREATED_FILE = f"{_SECTION}.createdFile"
 _GIT_SECONDS_MAX = 60
-# In Cortex's home: one small file for each configuration that has the driver, so that `uninstall` finds them all.
+# A folder in the Cortex home with one file per configuration that has the driver, so that `uninstall` finds them all.
 _RECORDS_FOLDER = "git-merge"
 
 
 def plan_driver(scope: _Scope) -> Path:
-    """The configuration file to install into. Raises Conflict if the user has chosen another default driver."""
+    """Return the git configuration file to install into. Raises Conflict if it has another default driver."""
     config = _locate_config(scope)
     if config is None:
         raise NotFound("this folder is not in a git repository", "run it in one, or leave out --scope project")
     if config.exists() and not config.is_file():
         raise Unavailable(f"git's configuration is {config}, which is not a regular file", "use --scope project")
-    where = "--global" if scope == "user" else "--local"
-    if (chosen := _run_git("config", where, "--includes", "--get", "merge.default")) not in {"", _DRIVER}:
-        hint = f"remove it first with `git config {where} --unset merge.default`"
-        raise Conflict(f"git already has the default merge driver {chosen}", hint)
+    scope_option = "--global" if scope == "user" else "--local"
+    if (driver := _run_git("config", scope_option, "--includes", "--get", "merge.default")) not in {"", _DRIVER}:
+        hint = f"remove it first with `git config {scope_option} --unset merge.default`"
+        raise Conflict(f"git already has the default merge driver {driver}", hint)
     return config
 
 
 def list_driver_settings(program: tuple[str, ...]) -> dict[str, str]:
-    """Git's settings, in the order of writing. If `program` fails in any way, git's own merge takes over."""
+    """Return git's settings, in the order to write them. If `program` fails, git's own merge takes over."""
     cortex = shlex.join(program).replace("%", "%%")
     command = (
         f"{_build_git_first_script()}; "
@@ -61,7 +62,7 @@ def list_driver_settings(program: tuple[str, ...]) -> dict[str, str]:
 
 
 def install_driver(config: Path, program: tuple[str, ...], home: Path) -> bool:
-    """Write the settings. Returns whether any was missing."""
+    """Write the settings, and return whether any was missing."""
     record = _locate_record(config, home)
     if not record.exists():
         private_files.make(record, json.dumps(str(config)))
@@ -91,31 +92,31 @@ def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list
 
 
 def find_outdated_scopes() -> list[_Scope]:
-    """The scopes whose driver another version of Cortex wrote. Such a driver works, and installing replaces it."""
+    """Return the scopes whose driver was written by another Cortex version. It still works, and `install` updates it."""
     scopes: list[_Scope] = ["user", "project"] if shutil.which("git") else []
     drivers = {scope: _read_driver(config) for scope in scopes if (config := _locate_config(scope))}
     return [scope for scope, driver in drivers.items() if driver and not driver.startswith(_build_git_first_script())]
 
 
 def is_base_shown() -> bool:
-    """Whether git is set to show the base between conflict markers."""
+    """Check whether git is set to show the base between conflict markers."""
     return _run_git("config", "--get", "merge.conflictStyle") in {"diff3", "zdiff3"}
 
 
 def can_git_merge(files: tuple[str, str, str]) -> bool:
-    """Whether git's own merge of the files CURRENT, BASE and OTHER is clean. It changes none of them."""
+    """Check whether git merges the files CURRENT, BASE and OTHER cleanly, without changing them."""
     command = ["git", "merge-file", "-p", "--", *files]
     try:
         return not subprocess.run(command, capture_output=True, check=False, timeout=_GIT_SECONDS_MAX).returncode  # noqa: S603
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Unavailable(f"git cannot be run ({error})", "install git, or put it on PATH") from None
+        raise Unavailable(f"cannot run git ({error})", "install git, or put it on PATH") from None
 
 
 def _build_git_first_script() -> str:
-    """Shell code that ends the driver without starting Python if git merges a file that Cortex would leave to it.
+    """Return shell code that skips starting Python if git can merge a file that Cortex would leave to git anyway.
 
-    A file in a known language always goes to Cortex, which refuses some merges that git calls clean. So does every
-    conflict, because Cortex may have learnt a language since this script was written.
+    A file in a known language always goes to Cortex, which rejects some merges that git considers clean. So does every
+    conflict, because Cortex may support more languages than when this script was written.
     """
     lock_files = "|".join(pattern for pattern in list_lock_file_patterns() if detect_language(pattern))
     return (
@@ -134,7 +135,7 @@ def _remove_settings(config: Path) -> None:
     was_created = _configure(config, "--get", _CREATED_FILE)
     if _configure(config, "--get", "merge.default") == _DRIVER:
         _configure(config, "--unset-all", "merge.default", f"^{_DRIVER}$")
-    # Key by key, the command last: git refuses to merge at all if a driver has no command.
+    # Remove the command last, because git refuses to merge at all if a driver has no command.
     for key in (_CREATED_FILE, f"{_SECTION}.name", f"{_SECTION}.driver"):
         if _configure(config, "--get", key):
             _configure(config, "--unset-all", key)
@@ -143,7 +144,7 @@ def _remove_settings(config: Path) -> None:
 
 
 def _locate_config(scope: _Scope) -> Path | None:
-    """The file to which `git config --global` or `--local` writes; None outside a repository."""
+    """Return the file that `git config --global` or `--local` writes, or None outside a repository."""
     if scope == "project":
         folder = _run_git("rev-parse", "--git-common-dir", may_fail=True)
         return Path(folder, "config").resolve() if folder else None
@@ -163,12 +164,12 @@ def _configure(config: Path, *words: str) -> str:
 
 
 def _run_git(*words: str, may_fail: bool = False) -> str:
-    """Git's output. It is empty for a setting that is not there, for which git ends with 1."""
+    """Run git and return its output. For a missing setting git exits with 1, and the output is empty."""
     try:
-        # git is found on PATH, as its user finds it.
-        done = subprocess.run(["git", *words], capture_output=True, check=False, timeout=_GIT_SECONDS_MAX)  # noqa: S603, S607
+        # Use the git on PATH, as the user does.
+        result = subprocess.run(["git", *words], capture_output=True, check=False, timeout=_GIT_SECONDS_MAX)  # noqa: S603, S607
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Unavailable(f"git cannot be run ({error})", "install git, or put it on PATH") from None
-    if done.returncode not in {0, 1} and not may_fail:
-        raise Unavailable(f"git {words[0]} failed: {done.stderr.decode(errors='replace').strip()}")
-    return os.fsdecode(done.stdout).removesuffix("\n")
+        raise Unavailable(f"cannot run git ({error})", "install git, or put it on PATH") from None
+    if result.returncode not in {0, 1} and not may_fail:
+        raise Unavailable(f"git {words[0]} failed: {result.stderr.decode(errors='replace').strip()}")
+    return os.fsdecode(result.stdout).removesuffix("\n")

@@ -1,4 +1,4 @@
-"""The command `cortex hook` in a host's configuration, behind each event that the host is asked for."""
+"""The `cortex hook` entries in a client's configuration, one for each event."""
 
 import re
 import shlex
@@ -23,41 +23,45 @@ _HOOK = re.compile(r"\bcortex(?:\.exe)?[\"']? hook ")
 
 
 def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
-    """The hooks in the file at `path`."""
-    kept = host.hooks
-    assert kept is not None, f"{host.name} has hooks"
-    top = _top(kept, path)
+    """Return the edit that adds or removes Cortex's hooks in the file at `path`."""
+    hooks = host.hooks
+    assert hooks is not None, f"{host.name} supports hooks"
+    top = _locate_events(hooks, path)
     entries = {
-        event: _entry(kept, _line(launch, host.name, event), seconds)
+        event: _build_entry(hooks, _format_command(launch, host.name, event), seconds)
         for event, seconds in wanted_events(host, keep=launch.keep, code=launch.code).items()
     }
 
     def put(text: str) -> str:
-        if kept.version is not None and json_edit.get_value(json_edit.parse(text), ("version",)) is None:
-            text = json_edit.set_value(text, ("version",), kept.version)
-        text = _without_others(text, top, entries)  # where sessions were kept until now
+        if hooks.version is not None and json_edit.get_value(json_edit.parse(text), ("version",)) is None:
+            text = json_edit.set_value(text, ("version",), hooks.version)
+        text = _remove_unwanted_hooks(text, top, entries)  # such as the saving hooks after a switch to --no-keep
         for event, entry in entries.items():
             matcher = host.tool_matchers.get(event)
-            text = _put(text, (*top, event), entry, matcher, grouped=kept.grouped)
+            text = _put_hook(text, (*top, event), entry, matcher, grouped=hooks.grouped)
         return text
 
     def take(text: str, before: str) -> str:
         after = text
-        for event, found in _found(json_edit.get_value(json_edit.parse(text), top)).items():
-            after = _take(after, before, (*top, event), found)
+        for event, places in _find_own_hooks(json_edit.get_value(json_edit.parse(text), top)).items():
+            after = _remove_hooks(after, before, (*top, event), places)
         if after == text:
             return text
         after = json_edit.remove_empty(after, before, top)
-        # The version goes with the hooks, unless somebody has added some that need it.
-        left, was = json_edit.get_value(json_edit.parse(after), top), members_of(json_edit.parse(before))
-        ours = kept.version is not None and "version" not in was and (not left or left == json_edit.get_value(was, top))
-        return json_edit.remove_value(after, ("version",)) if ours else after
+        # Remove `version` with the hooks, unless the user has added hooks that need it.
+        remaining, original = json_edit.get_value(json_edit.parse(after), top), members_of(json_edit.parse(before))
+        owns_version = (
+            hooks.version is not None
+            and "version" not in original
+            and (not remaining or remaining == json_edit.get_value(original, top))
+        )
+        return json_edit.remove_value(after, ("version",)) if owns_version else after
 
-    return FileEdit(path, put, take, partial(json_edit.parse, form=kept.form), marked=host.marked)
+    return FileEdit(path, put, take, partial(json_edit.parse, form=hooks.form), marked=host.marked)
 
 
 def wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dict[str, int]:
-    """The events that a host is asked for, with their seconds; unless `keep`, only those at which something is told."""
+    """Return the events to install, with their timeouts in seconds. Without `keep`, only those needed for recall."""
     wanted = {
         event: seconds for event, seconds in host.events.items() if keep or events.is_for_recall(host.name, event)
     }
@@ -65,75 +69,82 @@ def wanted_events(host: ClientProgram, *, keep: bool, code: bool = False) -> dic
 
 
 def installed_commands(host: ClientProgram, path: Path, text: str) -> dict[str, str]:
-    """The command of our hook behind each event that has one. Raises Invalid where the file is damaged."""
-    kept = host.hooks
-    assert kept is not None, f"{host.name} has hooks"
-    found: dict[str, str] = {}
-    for event, there in members_of(json_edit.get_value(json_edit.parse(text, kept.form), _top(kept, path))).items():
-        for place in _ours(there):
-            found[event] = str(members_of(json_edit.get_value(there, place))["command"])
-    return found
+    """Return the command of Cortex's hook for each event that has one. Raises Invalid if the file is damaged."""
+    hooks = host.hooks
+    assert hooks is not None, f"{host.name} supports hooks"
+    commands: dict[str, str] = {}
+    for event, entries in members_of(
+        json_edit.get_value(json_edit.parse(text, hooks.form), _locate_events(hooks, path))
+    ).items():
+        for place in _find_own_places(entries):
+            commands[event] = str(members_of(json_edit.get_value(entries, place))["command"])
+    return commands
 
 
 def split_words(line: str) -> list[str]:
-    """The words of a command line."""
     try:
         return shlex.split(line)
-    except ValueError:  # a quote that nothing closes
+    except ValueError:  # an unclosed quote
         return [line]
 
 
-def _top(kept: Hooks, path: Path) -> json_edit.Place:
-    """Where the events stand in that file."""
-    return () if kept.top is not None and path.match(kept.top) else ("hooks",)
+def _locate_events(hooks: Hooks, path: Path) -> json_edit.Place:
+    """Return the JSON path of the events in this file."""
+    return () if hooks.top is not None and path.match(hooks.top) else ("hooks",)
 
 
-def _entry(kept: Hooks, line: str, seconds: int) -> dict[str, Json]:
-    entry: dict[str, Json] = {"type": "command"} if kept.typed else {}
-    return entry | {"command": line, "timeout": seconds * kept.per_second}
+def _build_entry(hooks: Hooks, line: str, seconds: int) -> dict[str, Json]:
+    entry: dict[str, Json] = {"type": "command"} if hooks.typed else {}
+    return entry | {"command": line, "timeout": seconds * hooks.per_second}
 
 
-def _put(text: str, place: json_edit.Place, entry: dict[str, Json], matcher: str | None, *, grouped: bool) -> str:
-    """The text with our hook behind one event: where it stood before, or after those of others."""
-    there = json_edit.get_value(json_edit.parse(text), place)
-    found = next(_ours(there), None)
+def _put_hook(text: str, place: json_edit.Place, entry: dict[str, Json], matcher: str | None, *, grouped: bool) -> str:
+    """Set Cortex's hook for one event, in its existing position or after the other hooks."""
+    entries = json_edit.get_value(json_edit.parse(text), place)
+    own_place = next(_find_own_places(entries), None)
     tools: dict[str, Json] = {"matcher": matcher} if matcher else {}
     entry = entry if grouped else entry | tools
-    if found is None:
+    if own_place is None:
         return json_edit.set_value(
-            text, (*place, len(elements_of(there))), {**tools, "hooks": [entry]} if grouped else entry
+            text, (*place, len(elements_of(entries))), {**tools, "hooks": [entry]} if grouped else entry
         )
-    return text if json_edit.get_value(there, found) == entry else json_edit.set_value(text, (*place, *found), entry)
+    return (
+        text
+        if json_edit.get_value(entries, own_place) == entry
+        else json_edit.set_value(text, (*place, *own_place), entry)
+    )
 
 
-def _without_others(text: str, top: json_edit.Place, wanted: Container[str]) -> str:
-    """The text without our hooks behind events that are not wanted."""
-    for event, found in _found(json_edit.get_value(json_edit.parse(text), top)).items():
+def _remove_unwanted_hooks(text: str, top: json_edit.Place, wanted: Container[str]) -> str:
+    """Remove Cortex's hooks from the events that are not in `wanted`."""
+    for event, places in _find_own_hooks(json_edit.get_value(json_edit.parse(text), top)).items():
         if event not in wanted:
-            text = _take(text, "", (*top, event), found)
+            text = _remove_hooks(text, "", (*top, event), places)
     return text
 
 
-def _take(text: str, before: str, place: json_edit.Place, found: list[json_edit.Place]) -> str:
-    """The text without our hooks behind one event, which were `found` there, and without what they leave empty."""
-    for ours in reversed(found):
-        text = json_edit.remove_value(text, (*place, *ours))
-        group = (*place, *ours[:2])
-        if len(ours) > 1 and json_edit.get_value(json_edit.parse(text), group) == []:
+def _remove_hooks(text: str, before: str, place: json_edit.Place, own_places: list[json_edit.Place]) -> str:
+    """Remove Cortex's hooks at `own_places` from one event, and any groups that become empty."""
+    for own_place in reversed(own_places):
+        text = json_edit.remove_value(text, (*place, *own_place))
+        group = (*place, *own_place[:2])
+        if len(own_place) > 1 and json_edit.get_value(json_edit.parse(text), group) == []:
             text = json_edit.remove_value(text, group[:-1])
     return json_edit.remove_empty(text, before, place)
 
 
-def _found(events: Json) -> dict[str, list[json_edit.Place]]:
-    """Where our hooks stand behind each event that has some. Raises Conflict for more than anybody needs."""
-    found = {event: places for event, there in members_of(events).items() if (places := list(_ours(there)))}
-    if sum(map(len, found.values())) > limits.HOST_PLACES_MAX:
-        raise Conflict(f"it runs Cortex in more than {limits.HOST_PLACES_MAX} hooks", "take them out by hand")
-    return found
+def _find_own_hooks(events: Json) -> dict[str, list[json_edit.Place]]:
+    """Return the positions of Cortex's hooks, by event. Raises Conflict if there are implausibly many."""
+    by_event = {
+        event: places for event, entries in members_of(events).items() if (places := list(_find_own_places(entries)))
+    }
+    if sum(map(len, by_event.values())) > limits.HOST_PLACES_MAX:
+        raise Conflict(f"the file has more than {limits.HOST_PLACES_MAX} Cortex hooks", "remove them by hand")
+    return by_event
 
 
-def _ours(elements: Json) -> Iterator[json_edit.Place]:
-    """Where among the hooks of an event, in groups or not, those are that run `cortex hook`."""
+def _find_own_places(elements: Json) -> Iterator[json_edit.Place]:
+    """Yield the positions of the hooks that run `cortex hook` among an event's hooks, grouped or not."""
     for index, element in enumerate(elements_of(elements)):
         inner = elements_of(members_of(element).get("hooks"))
         places: list[tuple[Step, ...]] = [(index, "hooks", at) for at in range(len(inner))] or [(index,)]
@@ -142,8 +153,8 @@ def _ours(elements: Json) -> Iterator[json_edit.Place]:
                 yield place
 
 
-def _line(launch: LaunchCommand, host: str, event: str) -> str:
-    """A command line as shells read it. Those of Windows take slashes in a path, and Git Bash takes nothing else."""
+def _format_command(launch: LaunchCommand, host: str, event: str) -> str:
+    """Return a hook's shell command. Windows shells accept forward slashes in paths, and Git Bash requires them."""
     options = [word for name, value in launch.given.items() for word in (f"--{name}", value)]
     words = [*launch.words, "hook", host, event, *options, *([] if launch.keep else [NO_KEEP])]
     words += [CODE] if launch.code else []

@@ -1,4 +1,4 @@
-"""All that Cortex writes for one host: which files, and what into each."""
+"""The file edits that install Cortex in a client, or remove it."""
 
 from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
@@ -44,40 +44,44 @@ def install_edits(
 ) -> list[FileEdit]:
     """List the edits that add or withdraw parts, one for each file.
 
-    Raises Invalid for what the host does not have, Forbidden for a file of the project that leads out of it.
+    Raises Invalid for a feature that the client lacks, and Forbidden for a project file that links outside the project.
     """
     if scope == "project" and not host.servers.files.project:
-        raise Invalid(f"{host.title} has no configuration for one project", "leave out --scope")
+        raise Invalid(f"{host.title} has no per-project configuration", "leave out --scope")
     if hooks and host.hooks is None:
-        raise Invalid(f"{host.title} runs no hooks", "leave out --hooks: what the server says of itself has to do")
+        raise Invalid(
+            f"{host.title} does not support hooks",
+            "leave out --hooks; the model still gets the MCP server's instructions",
+        )
     if skill and host.skills == Files():
-        raise Invalid(f"{host.title} reads no skills from files", "leave out --skill")
-    # Rules go with hooks: they are for where what a hook says may get lost.
+        raise Invalid(f"{host.title} does not support skill files", "leave out --skill")
+    # Rules are installed with hooks, as a fallback for clients that may lose a hook's output.
     wanted = {"server": True, "hooks": hooks, "rules": hooks, "skill": skill, "worktrees": launch.code}
     wanted["permissions"] = bool(grant.adding)
     withdrawn = {"hooks": remove_hooks, "rules": remove_hooks, "permissions": grant.withdraw and bool(grant.owned)}
-    parts = _parts(host, files_to_write, scope, ground, launch, grant)
+    parts = _list_parts(host, files_to_write, scope, ground, launch, grant)
     paths = dict.fromkeys(edit.path for part, edit in parts if wanted[part] or withdrawn.get(part))
     if scope == "project":
         for path in paths:
             if not _is_inside(path, ground.project):
                 target = project_detection.resolve_path(path)
-                raise Forbidden(f"{path} leads out of the project, to {target}", "take that link away first")
+                raise Forbidden(f"{path} is a link to {target}, outside the project", "remove the link first")
     actions: dict[str, _Action] = {part: "put" if is_wanted else "keep" for part, is_wanted in wanted.items()}
     actions |= {part: "withdraw" for part, is_withdrawn in withdrawn.items() if is_withdrawn}
     hook_files = {edit.path for part, edit in parts if part == "hooks" and hooks}
     return [
-        _joined([(edit, actions[part]) for part, edit in parts if edit.path == path], has_hooks=path in hook_files)
+        _combine_edits(
+            [(edit, actions[part]) for part, edit in parts if edit.path == path], has_hooks=path in hook_files
+        )
         for path in paths
     ]
 
 
 class InstalledState(NamedTuple):
-    """What a host has of Cortex: the settings that it gives to it, whether it runs our hooks, and who wrote that.
+    """A client's current installation: the settings that it passes to Cortex, and its hooks.
 
-    It is `strange` where nobody remembers writing it: then it came with the code of the project. `keeps` says whether
-    the hooks keep what happens in sessions, `code` whether they speak of the code, `follows` whether they follow the
-    clients' memory folders.
+    `strange` is true if there is no record of installing it, so it came with the project's code. `keeps`, `code` and
+    `follows` say whether the hooks save sessions, describe the code, and follow the clients' memory folders.
     """
 
     given: dict[str, str]
@@ -89,43 +93,44 @@ class InstalledState(NamedTuple):
 
 
 def installed_state(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> InstalledState:
-    """What the host has by now."""
-    given: dict[str, str] = {}
+    passed_settings: dict[str, str] = {}
     commands: list[str] = []
     if host.hooks is not None:
-        for path, text in _texts(host, host.hooks.files, scope, ground, home):
-            with suppress(Invalid):  # a damaged file is refused once it is to be written
+        for path, text in _read_trusted_files(host, host.hooks.files, scope, ground, home):
+            with suppress(Invalid):  # a damaged file is reported when it is about to be written
                 commands += hooks_entry.installed_commands(host, path, text).values()
     for command in commands:
-        given |= mcp_entry.entry_settings(hooks_entry.split_words(command), {})
-    for _, text in _texts(host, host.servers.files, scope, ground, home):
+        passed_settings |= mcp_entry.entry_settings(hooks_entry.split_words(command), {})
+    for _, text in _read_trusted_files(host, host.servers.files, scope, ground, home):
         with suppress(Invalid):
             entry = members_of(mcp_entry.read_entry(host, text))
-            given |= mcp_entry.entry_settings(map(str, elements_of(entry.get("args"))), members_of(entry.get("env")))
-    strange = not any(_is_ours(path, scope, home) for path in all_files(host.servers.files, scope, ground))
+            passed_settings |= mcp_entry.entry_settings(
+                map(str, elements_of(entry.get("args"))), members_of(entry.get("env"))
+            )
+    is_foreign = not any(_is_trusted(path, scope, home) for path in all_files(host.servers.files, scope, ground))
     keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)
     code = any(CODE in hooks_entry.split_words(command) for command in commands)
     follows = any(FOLLOW_MEMORY in hooks_entry.split_words(command) for command in commands)
-    return InstalledState(given, bool(commands), strange, keeps, code, follows)
+    return InstalledState(passed_settings, bool(commands), is_foreign, keeps, code, follows)
 
 
-def _texts(
+def _read_trusted_files(
     host: ClientProgram, files: Files, scope: Scope, ground: MachinePaths, home: Path
 ) -> Iterator[tuple[Path, str]]:
-    """Those of the files that are ours and can be read."""
+    """Yield the path and text of each file that is trusted and readable."""
     for path in all_files(files, scope, ground):
-        if _is_ours(path, scope, home):
+        if _is_trusted(path, scope, home):
             with suppress(CortexError):
                 yield path, reversible_edit.text_of(path, marked=host.marked) or ""
 
 
-def _is_ours(path: Path, scope: Scope, home: Path) -> bool:
-    """Whether a file is its owner's. In a project only what Cortex wrote is: others may have come with cloned code."""
+def _is_trusted(path: Path, scope: Scope, home: Path) -> bool:
+    """Trust the user's files, and only those project files that Cortex wrote. Others may have come with a clone."""
     return scope == "user" or file_backup.load(home, project_detection.resolve_path(path)) is not None
 
 
 def _is_inside(path: Path, project: Path) -> bool:
-    """Whether a file is no link that leads out of the project: such a link may have come with cloned code."""
+    """Check that a file does not link outside the project. Such a link may have come with a clone."""
     return project_detection.resolve_path(path).is_relative_to(project_detection.resolve_path(project))
 
 
@@ -137,17 +142,17 @@ def uninstall_edits(
     launch: LaunchCommand,
     staying: Collection[str] = (),
 ) -> list[FileEdit]:
-    """What to take out, the last thing first, so that folders are empty when their turn comes.
+    """List the edits that remove Cortex, in reverse order so that folders are empty when they are removed.
 
-    Where a project's file leads out of it, nothing was put in for the project. Without a scope it is what the person
-    has, and what was written for any project. What the hosts named in `staying` still need is left.
+    Without a scope, this covers the user's files and every project that Cortex changed. Project files that link outside
+    the project are skipped, since Cortex never wrote them. Parts that the clients in `staying` need are kept.
     """
     if scope is None:
         edits = uninstall_edits(host, "user", ground, home, launch)
-        remembered = file_backup.files_in_projects(home)
-        for folder in dict.fromkeys(folder for path in remembered for folder in path.parents):
-            there = uninstall_edits(host, "project", ground._replace(project=folder), home, launch, staying)
-            edits += [edit for edit in there if project_detection.resolve_path(edit.path) in remembered]
+        changed_files = file_backup.files_in_projects(home)
+        for folder in dict.fromkeys(folder for path in changed_files for folder in path.parents):
+            project_edits = uninstall_edits(host, "project", ground._replace(project=folder), home, launch, staying)
+            edits += [edit for edit in project_edits if project_detection.resolve_path(edit.path) in changed_files]
         return edits
     sharing = worktree_setup.COPYING_HOSTS if host.name in worktree_setup.COPYING_HOSTS else ()
     is_shared = any(
@@ -155,25 +160,25 @@ def uninstall_edits(
     )
     granted = tool_permissions.list_granted(host, scope, ground, home)
     grant = Grant(granted or (tool_access.ALLOWABLE_TOOLS if _has_lost_records(host, scope, ground, home) else ()))
-    all_parts = _parts(host, all_files, scope, ground, launch, grant)
+    all_parts = _list_parts(host, all_files, scope, ground, launch, grant)
     parts = [edit for part, edit in all_parts if part != "worktrees" or not is_shared]
     if scope == "project":
         parts = [edit for edit in parts if _is_inside(edit.path, ground.project)]
     paths = dict.fromkeys(edit.path for edit in reversed(parts))
-    return [_joined([(edit, "keep") for edit in parts if edit.path == path]) for path in paths]
+    return [_combine_edits([(edit, "keep") for edit in parts if edit.path == path]) for path in paths]
 
 
 def _has_lost_records(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> bool:
-    """Whether `install` wrote the server's entry but its backup is gone, and with it the record of what it allowed."""
+    """Check whether `install` wrote the server's entry but its backup, which lists the allowed tools, is gone."""
     for path in all_files(host.servers.files, scope, ground):
-        with suppress(CortexError):  # a damaged file is reported once it is to be written
+        with suppress(CortexError):  # a damaged file is reported when it is about to be written
             entry = mcp_entry.read_entry(host, reversible_edit.text_of(path, marked=host.marked) or "")
             if mcp_entry.is_written_by_install(entry):
                 return file_backup.load(home, project_detection.resolve_path(path)) is None
     return False
 
 
-def _parts(
+def _list_parts(
     host: ClientProgram,
     find: Callable[[Files, Scope, MachinePaths], list[Path]],
     scope: Scope,
@@ -181,7 +186,7 @@ def _parts(
     launch: LaunchCommand,
     grant: Grant,
 ) -> list[tuple[str, FileEdit]]:
-    """Everything that there may be in the files that `find` finds, in the order in which it is written."""
+    """List every possible part in the files that `find` returns, in the order of writing."""
     parts: list[tuple[str, FileEdit]] = []
     parts += [("server", mcp_entry.server_edit(host, path, launch)) for path in find(host.servers.files, scope, ground)]
     if host.hooks is not None:
@@ -198,8 +203,8 @@ def _parts(
     return parts
 
 
-def _joined(parts: list[tuple[FileEdit, _Action]], *, has_hooks: bool = False) -> FileEdit:
-    """One edit of a file: it puts in what is wanted, and takes out all that may be there."""
+def _combine_edits(parts: list[tuple[FileEdit, _Action]], *, has_hooks: bool = False) -> FileEdit:
+    """Combine a file's edits into one, whose `put` adds the wanted parts and whose `take` removes all parts."""
     first, _ = parts[0]
 
     def put(text: str) -> str:

@@ -1,7 +1,7 @@
-"""JSON as people keep it, with comments and trailing commas, changed in one place: all other text stays.
+"""Edits of JSON with comments and trailing commas that change one value and preserve all other text.
 
-Comments and trailing commas are blanked first, which leaves strict JSON with each character at its place. The standard
-decoder then says where a value ends.
+Comments and trailing commas are first replaced with spaces. That leaves strict JSON with every character at its
+original offset, so the standard decoder can find where a value ends.
 """
 
 import json
@@ -17,20 +17,20 @@ Step: TypeAlias = str | int
 Place: TypeAlias = tuple[Step, ...]
 Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | None"
 
-# Strings come first, so that what looks like a comment in one is none. What nothing closes is taken to the end, and
-# stays: looking for an end again behind each quote or slash in it would take ages.
+# Strings are matched first, so that `//` inside one is not a comment. An unclosed string or comment is matched to the
+# end and kept, because searching for its end again from each quote or slash would take quadratic time.
 _STRING = r'"(?:[^"\\]++|\\.|(?!))*+"?'
 _COMMENTS = re.compile(rf"{_STRING}|(//[^\r\n]*|/\*.*?\*/)|/\*.*", re.DOTALL)
 _TRAILING = re.compile(rf"{_STRING}|(,)(?=[ \t\r\n]*[}}\]])", re.DOTALL)
 _SPACE = re.compile(r"[ \t\r\n]*")
-# What ends a line: a comment there speaks of what stands before it.
+# The rest of a line. A comment there belongs to the item before it.
 _LINE_REST = re.compile(r"[ \t]*(?:/\*[^\r\n]*?\*/[ \t]*|(?!))*+(?://[^\r\n]*)?(?=\r?\n)")
 _INDENTED = re.compile(r"\n([ \t]+)(?=[^ \t\r\n])")
 _DECODER = json.JSONDecoder()
 
 
 class _Source(NamedTuple):
-    """A text, the same without comments, and without trailing commas either. All three have the same places."""
+    """A text, a copy without comments, and a copy without trailing commas too. All three have the same offsets."""
 
     text: str
     bare: str
@@ -38,7 +38,7 @@ class _Source(NamedTuple):
 
 
 class _Item(NamedTuple):
-    """A member of an object or an element of a list: where it begins, where its value does, and where it ends."""
+    """An object member or list element, with the offsets of its start, its value and its end."""
 
     name: Step
     start: int
@@ -47,22 +47,24 @@ class _Item(NamedTuple):
 
 
 def parse(text: str, form: Form = "commas") -> Json:
-    """What the text says; an empty one says `{}`. Raises Invalid with the line for what is not of that form."""
+    """Parse a text, treating an empty one as `{}`. Raises Invalid with the line number if it is not of this form."""
     if not text.strip():
         return {}
-    source = _source(text)
-    read = {"json": source.text, "comments": source.bare, "commas": source.plain}[form]
+    source = _prepare_source(text)
+    strict = {"json": source.text, "comments": source.bare, "commas": source.plain}[form]
     try:
-        found: Json = json.loads(read)
+        document: Json = json.loads(strict)
     except json.JSONDecodeError as error:
-        raise Invalid(f"line {error.lineno}, column {error.colno}: {error.msg}", "mend that line") from None
-    except (RecursionError, ValueError):  # ValueError is what int() says of thousands of digits
-        raise Invalid("it is nested too deeply, or has a number of thousands of digits", "mend it") from None
-    return found
+        raise Invalid(f"line {error.lineno}, column {error.colno}: {error.msg}", "fix that line") from None
+    except (RecursionError, ValueError):  # int() raises ValueError for thousands of digits
+        raise Invalid(
+            "the JSON is nested too deeply, or has a number with thousands of digits", "fix the file"
+        ) from None
+    return document
 
 
 def get_value(document: Json, path: Place) -> Json:
-    """What stands at `path`; None where nothing does."""
+    """Return the value at `path`, or None."""
     for step in path:
         if isinstance(document, dict) and isinstance(step, str):
             document = document.get(step)
@@ -74,206 +76,213 @@ def get_value(document: Json, path: Place) -> Json:
 
 
 def members_of(value: Json) -> dict[str, Json]:
-    """The members of an object; of anything else none."""
+    """Return the value if it is an object, otherwise {}."""
     return value if isinstance(value, dict) else {}
 
 
 def elements_of(value: Json) -> list[Json]:
-    """The elements of a list; of anything else none."""
+    """Return the value if it is a list, otherwise []."""
     return value if isinstance(value, list) else []
 
 
 def set_value(text: str, path: Place, value: Json) -> str:
-    """The text with `value` at `path`, which makes what is missing on the way; an element goes behind the last one.
+    """Set `value` at `path`, creating missing parents. A new list element is appended.
 
-    Of an object that is there only members that differ are written, so that comments in it stay. Where more than
-    HOST_PLACES_MAX do, it is written anew.
-
-    Raises Invalid where something on the way is neither an object nor a list.
+    In an existing object, only the members that differ are written, which preserves its comments. If more than
+    HOST_PLACES_MAX differ, the object is rewritten. Raises Invalid if a parent has the wrong type.
     """
-    source = _source(text if text.strip() else "{}\n")
-    begin = _skip(source.plain, 0)
+    source = _prepare_source(text if text.strip() else "{}\n")
+    begin = _skip_space(source.plain, 0)
     for depth, step in enumerate(path):
-        _check_holds(source.plain, begin, path[:depth], step)
-        items = _items(source.plain, begin)
-        found = _named(items, step)
-        if found is None:
-            return _added(source, begin, items, step, _nested(path[depth + 1 :], value))
-        begin = found.value
-    there, end = _DECODER.raw_decode(source.plain, begin)
-    if isinstance(there, dict) and isinstance(value, dict):
-        gone = [name for name in there if name not in value]
-        other = [name for name, member in value.items() if name not in there or there[name] != member]
-        if len(gone) + len(other) <= limits.HOST_PLACES_MAX:
-            for name in gone:
+        _check_container(source.plain, begin, path[:depth], step)
+        items = _list_items(source.plain, begin)
+        item = _find_item(items, step)
+        if item is None:
+            return _append_item(source, begin, items, step, _nest_value(path[depth + 1 :], value))
+        begin = item.value
+    current, end = _DECODER.raw_decode(source.plain, begin)
+    if isinstance(current, dict) and isinstance(value, dict):
+        removed = [name for name in current if name not in value]
+        changed = [name for name, member in value.items() if name not in current or current[name] != member]
+        if len(removed) + len(changed) <= limits.HOST_PLACES_MAX:
+            for name in removed:
                 text = remove_value(text, (*path, name))
-            for name in other:
+            for name in changed:
                 text = set_value(text, (*path, name), value[name])
             return text
     inline = "\n" not in source.text[begin:end]
-    return source.text[:begin] + _written(source, value, begin, inline=inline) + source.text[end:]
+    return source.text[:begin] + _format_value(source, value, begin, inline=inline) + source.text[end:]
 
 
 def remove_value(text: str, path: Place) -> str:
-    """The text without what stands at `path`."""
-    source = _source(text)
-    begin, items = _skip(source.plain, 0), list[_Item]()
+    source = _prepare_source(text)
+    begin, items = _skip_space(source.plain, 0), list[_Item]()
     for depth, step in enumerate(path):
-        items = _items(source.plain, begin)
-        found = _named(items, step)
-        if found is None:
+        items = _list_items(source.plain, begin)
+        item = _find_item(items, step)
+        if item is None:
             return text
         if depth == len(path) - 1:
-            return _without(source, begin, items, items.index(found))
-        begin = found.value
+            return _remove_item(source, begin, items, items.index(item))
+        begin = item.value
     return text
 
 
 def remove_empty(text: str, before: str, path: Place) -> str:
-    """The text without an object or list that holds nothing any more and was not there before."""
+    """Remove the object or list at `path` if it is empty and did not exist in `before`."""
     if not path or get_value(parse(text), path) not in ({}, []) or get_value(parse(before), path) is not None:
         return text
     return remove_value(text, path)
 
 
 def line_end(text: str) -> str:
-    """What ends the lines of a text."""
     return "\r\n" if "\r\n" in text else "\n"
 
 
-# The same few texts are asked about again and again.
+# One edit parses the same few texts many times.
 @lru_cache(maxsize=4)
-def _source(text: str) -> _Source:
+def _prepare_source(text: str) -> _Source:
     try:
         json.loads(text)
     except (RecursionError, ValueError):
-        bare = _blanked(_COMMENTS, text)
-        return _Source(text, bare, _blanked(_TRAILING, bare))
-    return _Source(text, text, text)  # much faster for the megabytes that Claude Code may keep there
+        bare = _blank_out(_COMMENTS, text)
+        return _Source(text, bare, _blank_out(_TRAILING, bare))
+    return _Source(text, text, text)  # much faster for Claude Code's files, which may have megabytes
 
 
-def _blanked(pattern: re.Pattern[str], text: str) -> str:
-    """The text with blanks for what the pattern's group finds; line ends stay."""
+def _blank_out(pattern: re.Pattern[str], text: str) -> str:
+    """Replace the matches of the pattern's group with spaces, keeping line breaks."""
     return pattern.sub(lambda m: m[0] if m[1] is None else re.sub(r"[^\r\n]", " ", m[0]), text)
 
 
-def _skip(text: str, place: int) -> int:
-    found = _SPACE.match(text, place)
-    assert found is not None, "the pattern matches nothing as well"
-    return found.end()
+def _skip_space(text: str, place: int) -> int:
+    match = _SPACE.match(text, place)
+    assert match is not None, "the pattern also matches an empty string"
+    return match.end()
 
 
-def _end(plain: str, begin: int) -> int:
+def _find_end(plain: str, begin: int) -> int:
     return _DECODER.raw_decode(plain, begin)[1]
 
 
-def _items(plain: str, begin: int) -> list[_Item]:
-    """What the object or list at `begin` holds; nothing for any other value."""
+def _list_items(plain: str, begin: int) -> list[_Item]:
+    """Return the items of the object or list at `begin`, or [] for any other value."""
     items: list[_Item] = []
     if plain[begin] not in "{[":
         return items
-    place = _skip(plain, begin + 1)
+    place = _skip_space(plain, begin + 1)
     while plain[place] not in "}]":
         start = place
         name: Step = len(items)
         if plain[begin] == "{":
             name, place = _DECODER.raw_decode(plain, place)
-            place = _skip(plain, _skip(plain, place) + 1)
-        end = _end(plain, place)
+            place = _skip_space(plain, _skip_space(plain, place) + 1)
+        end = _find_end(plain, place)
         items.append(_Item(name, start, place, end))
-        place = _skip(plain, end)
+        place = _skip_space(plain, end)
         if plain[place] == ",":
-            place = _skip(plain, place + 1)
+            place = _skip_space(plain, place + 1)
     return items
 
 
-def _named(items: list[_Item], step: Step) -> _Item | None:
-    """The last one of that name: it is the one that readers take."""
+def _find_item(items: list[_Item], step: Step) -> _Item | None:
+    """Return the last item with this name, since that is the one that parsers use."""
     return next((item for item in reversed(items) if item.name == step), None)
 
 
-def _check_holds(plain: str, begin: int, path: Place, step: Step) -> None:
+def _check_container(plain: str, begin: int, path: Place, step: Step) -> None:
     wanted, name = ("{", "an object") if isinstance(step, str) else ("[", "a list")
     if plain[begin] != wanted:
         place = ".".join(map(str, path)) or "the document"
-        raise Invalid(f"line {plain.count(chr(10), 0, begin) + 1}: {place} is not {name}", "mend that line")
+        raise Invalid(f"line {plain.count(chr(10), 0, begin) + 1}: {place} is not {name}", "fix that line")
 
 
-def _nested(path: Place, value: Json) -> Json:
+def _nest_value(path: Place, value: Json) -> Json:
     for step in reversed(path):
         value = {step: value} if isinstance(step, str) else [value]
     return value
 
 
-def _added(source: _Source, begin: int, items: list[_Item], step: Step, value: Json) -> str:
-    """The text with one more item at the end of the object or list at `begin`."""
+def _append_item(source: _Source, begin: int, items: list[_Item], step: Step, value: Json) -> str:
+    """Append an item to the object or list at `begin`."""
     text, newline = source.text, line_end(source.text)
     name = f"{json.dumps(step, ensure_ascii=False)}: " if isinstance(step, str) else ""
     inline = _is_inline(source, begin, items)
     if not items:
-        close = _end(source.plain, begin) - 1
+        close = _find_end(source.plain, begin) - 1
         if inline:
-            return text[:close] + name + _written(source, value, begin, inline=True) + text[close:]
-        outer = _indent(text, begin)
-        item = name + _written(source, value, begin, inline=False, deeper=True)
-        kept = text[begin + 1 : close].rstrip()
-        return text[: begin + 1] + kept + newline + outer + _unit(source) + item + newline + outer + text[close:]
+            return text[:close] + name + _format_value(source, value, begin, inline=True) + text[close:]
+        outer = _get_indent(text, begin)
+        item = name + _format_value(source, value, begin, inline=False, deeper=True)
+        inner = text[begin + 1 : close].rstrip()
+        return (
+            text[: begin + 1]
+            + inner
+            + newline
+            + outer
+            + _detect_indent_unit(source)
+            + item
+            + newline
+            + outer
+            + text[close:]
+        )
     last = items[-1]
-    item = name + _written(source, value, last.start, inline=inline)
-    comma = _skip(source.bare, last.end)
+    item = name + _format_value(source, value, last.start, inline=inline)
+    comma = _skip_space(source.bare, last.end)
     trailing = source.bare[comma] == ","
     place = comma + 1 if trailing else last.end
     rest = None if inline else _LINE_REST.match(text, place)
     stop = rest.end() if rest else place
-    between = " " if inline else newline + _indent(text, last.start)
+    between = " " if inline else newline + _get_indent(text, last.start)
     head = text[:place] + ("" if trailing else ",") + text[place:stop]
     return head + between + item + ("," if trailing else "") + text[stop:]
 
 
-def _without(source: _Source, begin: int, items: list[_Item], index: int) -> str:
-    """The text without one item, its comma and, where nothing else is on it, its line."""
+def _remove_item(source: _Source, begin: int, items: list[_Item], index: int) -> str:
+    """Remove an item with its comma, and its line if nothing else is on it."""
     text, item = source.text, items[index]
-    comma = _skip(source.bare, item.end)
+    comma = _skip_space(source.bare, item.end)
     followed = source.bare[comma] == ","
     stop = comma + 1 if followed else item.end
     start = len(text[: item.start].rstrip(" \t"))
     line = len(text[:start].removesuffix("\n").removesuffix("\r"))
-    # Where a comment may end the line before, nothing but the end of this line can follow it.
+    # If the previous line ends with a comment, join the lines only if no JSON follows the item. It would be commented
+    # out.
     if line < start and (not source.bare[line - 1].isspace() or _LINE_REST.match(text, stop)):
         start = line
     head = text[:start]
     if index and not followed:
-        before = _skip(source.bare, items[index - 1].end)
+        before = _skip_space(source.bare, items[index - 1].end)
         head = text[:before] + text[before + 1 : start]
     elif len(items) == 1:
-        close = _end(source.plain, begin) - 1
+        close = _find_end(source.plain, begin) - 1
         if not (text[begin + 1 : start] + text[stop:close]).strip():
             return text[: begin + 1] + text[close:]
     return head + text[stop:]
 
 
-def _written(source: _Source, value: Json, place: int, *, inline: bool, deeper: bool = False) -> str:
-    """A value as it stands on the line of `place`, or one level deeper."""
+def _format_value(source: _Source, value: Json, place: int, *, inline: bool, deeper: bool = False) -> str:
+    """Format a value with the indentation of the line at `place`, or one level deeper."""
     if inline:
         return json.dumps(value, ensure_ascii=False)
-    indent = _indent(source.text, place) + (_unit(source) if deeper else "")
-    lines = json.dumps(value, ensure_ascii=False, indent=_unit(source)).split("\n")
+    indent = _get_indent(source.text, place) + (_detect_indent_unit(source) if deeper else "")
+    lines = json.dumps(value, ensure_ascii=False, indent=_detect_indent_unit(source)).split("\n")
     return (line_end(source.text) + indent).join(lines)
 
 
 def _is_inline(source: _Source, begin: int, items: list[_Item]) -> bool:
-    """Whether what is added belongs on the same line. An empty object does as the document round it does."""
+    """Check whether a new item belongs on the same line. An empty object follows the style of the document."""
     if not items:
-        begin = _skip(source.plain, 0)
-        items = _items(source.plain, begin)
+        begin = _skip_space(source.plain, 0)
+        items = _list_items(source.plain, begin)
     return bool(items) and "\n" not in source.text[begin : items[0].start]
 
 
-def _indent(text: str, place: int) -> str:
+def _get_indent(text: str, place: int) -> str:
     line = text[text.rfind("\n", 0, place) + 1 : place]
     return line[: len(line) - len(line.lstrip(" \t"))]
 
 
-def _unit(source: _Source) -> str:
-    found = _INDENTED.search(source.plain)
-    return found[1] if found else "  "
+def _detect_indent_unit(source: _Source) -> str:
+    match = _INDENTED.search(source.plain)
+    return match[1] if match else "  "

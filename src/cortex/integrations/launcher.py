@@ -1,6 +1,6 @@
-"""The command by which clients, hooks and git start Cortex, also after `uvx` or `pipx run` has emptied its cache.
+"""The command with which clients, hooks and git start Cortex, even after `uvx` or `pipx run` has cleared its cache.
 
-A Cortex that runs from such a cache copies its environment into the home folder. Writing `uvx ...` instead would make
+If Cortex runs from such a cache, it copies its environment into the Cortex home. Writing `uvx ...` instead would make
 every hook wait for a resolver, and would break once the wheel is deleted or the network is down.
 """
 
@@ -28,18 +28,21 @@ _TOOL_CACHE = re.compile(r"/(archive|builds|environments)-v\d+/|/(\.cache|Caches
 
 
 def find_command(home: Path) -> tuple[str, ...]:
-    """The command, with an absolute path: graphical programs lack the shell's PATH. `copy_if_cached` makes it work."""
-    interpreter = str(_python_in(home / COPY_FOLDER)) if _runs_from_cache() else None
+    """Return the command with an absolute path, since graphical programs lack the shell's PATH.
+
+    If Cortex runs from a cache, the command works only after `copy_if_cached`.
+    """
+    interpreter = str(_locate_python(home / COPY_FOLDER)) if _is_run_from_cache() else None
     return tuple(build_python_command("-m", "cortex", interpreter=interpreter))
 
 
 def copy_if_cached(home: Path) -> Path | None:
-    """Bring the copy up to date and return its folder; None if this Cortex is installed permanently."""
-    if not _runs_from_cache():
+    """Update the copy and return its folder, or return None if Cortex is installed permanently."""
+    if not _is_run_from_cache():
         return None
     target = home / COPY_FOLDER
     try:
-        # Not under `sys.prefix`: `uv run --with` lays an empty environment over the one with the packages.
+        # The packages may not be under `sys.prefix`, because `uv run --with` layers an empty environment on top.
         packages = Path(str(metadata.distribution("cortex-memory").locate_file("")))
         home.mkdir(mode=0o700, parents=True, exist_ok=True)
         with (
@@ -49,24 +52,24 @@ def copy_if_cached(home: Path) -> Path | None:
             _update_copy(packages, target)
     except (OSError, subprocess.SubprocessError, metadata.PackageNotFoundError) as error:
         raise Unavailable(
-            f"this Cortex runs from a cache, and cannot be copied to {target}: {error}",
+            f"cannot copy Cortex from its temporary cache to {target}: {error}",
             "install it permanently, with `uv tool install` or `pipx install`",
         ) from error
     return target
 
 
-def _runs_from_cache() -> bool:
+def _is_run_from_cache() -> bool:
     prefix = Path(sys.prefix)
-    # pipx tags its cache wherever the user has moved it.
+    # pipx puts a CACHEDIR.TAG in its cache, even if the user has moved it.
     return bool(_TOOL_CACHE.search(f"{prefix.as_posix()}/")) or os.access(prefix.parent / "CACHEDIR.TAG", os.F_OK)
 
 
 def _update_copy(packages: Path, target: Path) -> None:
-    """Replace an outdated copy once the new one starts. The path stays, so all connected clients are upgraded."""
+    """Replace an outdated copy after checking that the new one starts. The path stays, so all clients upgrade."""
     digest = _digest_packages(packages)
     if target.exists():
         if not (target / _DIGEST_FILE).exists():
-            raise FileExistsError("something else has that name")
+            raise FileExistsError("the path exists and is not a copy of Cortex")
         if (target / _DIGEST_FILE).read_bytes() == digest:
             return
     prefix = f".{COPY_FOLDER}-unfinished-"
@@ -76,7 +79,7 @@ def _update_copy(packages: Path, target: Path) -> None:
         new = Path(scratch, "new")
         venv.create(new, symlinks=os.name != "nt")
         shutil.copytree(packages, sysconfig.get_path("purelib", "venv", {"base": str(new)}), dirs_exist_ok=True)
-        command = build_python_command("-m", "cortex", "--help", interpreter=str(_python_in(new)))
+        command = build_python_command("-m", "cortex", "--help", interpreter=str(_locate_python(new)))
         subprocess.run(command, check=True, capture_output=True, timeout=_COPY_SECONDS_MAX)  # noqa: S603
         (new / _DIGEST_FILE).write_bytes(digest)
         if target.exists():
@@ -85,12 +88,12 @@ def _update_copy(packages: Path, target: Path) -> None:
 
 
 def _digest_packages(packages: Path) -> bytes:
-    """Identifies the interpreter and every installed file, whose hashes are in the RECORD files."""
+    """Return a digest of the interpreter and of the RECORD files, which hold the hash of every installed file."""
     digest = hashlib.sha256(os.fsencode(sys.base_prefix + sys.version))
     for record in sorted(packages.glob("*.dist-info/RECORD")):
         digest.update(record.read_bytes())
     return digest.hexdigest().encode()
 
 
-def _python_in(environment: Path) -> Path:
+def _locate_python(environment: Path) -> Path:
     return environment / ("Scripts/python.exe" if os.name == "nt" else "bin/python")

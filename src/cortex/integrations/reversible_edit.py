@@ -1,7 +1,7 @@
-"""Files of others that Cortex changes: written whole, and put back as they were.
+"""Atomic, reversible edits of other programs' configuration files.
 
-While a file holds what Cortex wrote, its earlier bytes come back. Where somebody changed it since, our part alone is
-taken out.
+If a file still has the content that Cortex wrote, undoing restores its original bytes. If it was changed since, only
+Cortex's part is removed.
 """
 
 import contextlib
@@ -19,24 +19,25 @@ from cortex.errors import Conflict, CortexError, Invalid, TooLarge, Unavailable
 from cortex.integrations import file_backup
 from cortex.settings import project_detection
 
-# A configuration file of a program in which agents work. Claude Code keeps its state in the same file.
+# The limit is high because Claude Code keeps its state in its configuration file.
 HOST_FILE_BYTES_MAX = 64 << 20
-# After this long without a sign of life Claude Code takes over a lock on its configuration.
+# Claude Code takes over a lock on its configuration that has not been refreshed for this long.
 HOST_LOCK_SECONDS = 10
 HOST_LOCK_PAUSE_SECONDS = 0.05
 
-_BY_HAND = "add by hand what `cortex install --dry-run` shows"
+_BY_HAND = "make the changes that `cortex install --dry-run` shows by hand"
 
 
 class FileEdit(NamedTuple):
-    """What Cortex has in one file. `put` writes it into a text, `take` takes it out again, told what was there before.
+    """Cortex's part of one file.
 
-    Both give the text itself where there is nothing to do. `says` is what the host reads in a text; it raises Invalid
-    for what the host would not read. `lock` is a folder that the host makes for as long as it writes the file. `marked`
-    says whether the host reads a file that begins with a byte order mark.
+    `put` adds the part to a text. `take` removes it, given the file's original text. Both return the text unchanged if
+    there is nothing to do. `withdraw` works like `take` and runs before `put`, for parts that are no longer wanted.
+    `says` parses a text as the client would, and raises Invalid if the client could not.
 
-    `withdraw` works like `take` and runs before `put`, for parts that are no longer wanted. `granted` records what
-    Cortex has allowed in the file afterwards; None leaves that record as it is.
+    `lock` is a folder that the client creates while it writes the file. `marked` is true if the client accepts a byte
+    order mark. `granted` records the tools that Cortex has allowed in the file afterwards, and None leaves that record
+    unchanged.
     """
 
     path: Path
@@ -50,7 +51,7 @@ class FileEdit(NamedTuple):
 
 
 class FileChange(NamedTuple):
-    """A file as it was found, as it is to be, and as it was before Cortex came; None where there is none."""
+    """A file's current content, new content, and content before Cortex changed it. None means no file."""
 
     path: Path
     found: bytes | None
@@ -61,43 +62,43 @@ class FileChange(NamedTuple):
 
 
 def add_part(home: Path, edit: FileEdit) -> FileChange:
-    """The file with our part in it.
+    """Plan the change that adds Cortex's part to a file.
 
-    Raises Invalid where the host would not read it, Conflict where our part does not fit, Unavailable where it is
-    read-only.
+    Raises Invalid if the client could not parse the file, Conflict if the part cannot be added safely, and Unavailable
+    if the file is read-only.
     """
     target = project_detection.resolve_path(edit.path)
-    found = _read(target)
+    current = _read(target)
     with name_file_in_errors(target):
-        text, mark = _text(found, marked=edit.marked)
+        text, mark = _decode(current, marked=edit.marked)
         edit.says(text)
-        before = _before(home, edit, target, found)
-        bare, _ = _text(before)
-        after = edit.put(text if edit.withdraw is None else edit.withdraw(text, bare))
-        without = edit.take(after, bare)
-        if edit.says(without) != edit.says(bare):
-            raise Conflict("it cannot be changed without changing what else it says", _BY_HAND)
-    is_withdrawn = edit.withdraw is not None and without == after
+        before = _find_original(home, edit, target, current)
+        original_text, _ = _decode(before)
+        after = edit.put(text if edit.withdraw is None else edit.withdraw(text, original_text))
+        removed = edit.take(after, original_text)
+        if edit.says(removed) != edit.says(original_text):
+            raise Conflict("cannot edit the file without changing its other settings", _BY_HAND)
+    is_withdrawn = edit.withdraw is not None and removed == after
     content = before if is_withdrawn else mark + after.encode()
-    return _allowed(FileChange(target, found, content, before, edit.lock, edit.granted))
+    return _check_writable(FileChange(target, current, content, before, edit.lock, edit.granted))
 
 
 def remove_part(home: Path, edit: FileEdit) -> FileChange:
-    """The file as it was before our part came into it, or where it was changed since without that part.
+    """Plan the change that restores a file, or that removes only Cortex's part if the file has changed since.
 
-    Raises Unavailable where it is read-only.
+    Raises Unavailable if the file is read-only.
     """
     target = project_detection.resolve_path(edit.path)
-    found = _read(target)
+    current = _read(target)
     with name_file_in_errors(target):
-        after = _before(home, edit, target, found)
-    return _allowed(FileChange(target, found, after, after, edit.lock))
+        after = _find_original(home, edit, target, current)
+    return _check_writable(FileChange(target, current, after, after, edit.lock))
 
 
 def write(home: Path, change: FileChange, *, private: bool) -> None:
-    """Make the change, and remember what was before. A new file is `private` to its owner, or as others are.
+    """Apply a change and back up the original. With `private`, a new file is readable only by its owner.
 
-    Raises Unavailable where the file cannot be written, Conflict where it was changed since it was read.
+    Raises Unavailable if the file cannot be written, and Conflict if it changed since it was read.
     """
     target = change.path
     _remove_unfinished(target)
@@ -110,85 +111,86 @@ def write(home: Path, change: FileChange, *, private: bool) -> None:
         elif change.granted is not None:
             file_backup.save_granted(home, target, change.granted)
     except OSError as error:
-        raise Unavailable(f"{target} cannot be written ({error.strerror})", "see who may write there") from None
+        raise Unavailable(f"cannot write {target} ({error.strerror})", "check its permissions") from None
 
 
 def _write(home: Path, change: FileChange, *, private: bool) -> None:
     target = change.path
     folders = [folder for folder in (target.parent, *target.parent.parents) if not folder.exists()]
     target.parent.mkdir(parents=True, exist_ok=True)
-    with _alone(change.lock):
+    with _hold_client_lock(change.lock):
         if change.after is None:
             _check_unchanged(change)
             target.unlink()
             return
-        known = file_backup.load(home, target)
+        backup = file_backup.load(home, target)
         if change.after != change.before:
             file_backup.save(home, target, change.before, change.after, folders, private=private)
-        # Before the file: a process that is killed in between must not leave a permission that nobody removes.
+        # Record the permission before writing the file. Otherwise a crash in between would leave one that is never
+        # removed.
         if change.granted is not None and change.granted.tools:
             file_backup.save_granted(home, target, change.granted)
         try:
             _replace(change, change.after, private=private)
         except (CortexError, OSError):
-            if known is None:
+            if backup is None:
                 file_backup.delete(home, target)
             raise
 
 
 def _remove_unfinished(target: Path) -> None:
-    """Remove what processes left that were killed while they wrote the file: it may hold all that the file does."""
+    """Remove the temporary files that killed processes left behind, since they may hold the file's secrets."""
     for path in target.parent.glob(f".{glob.escape(target.name)}{files.UNFINISHED}*"):
         with contextlib.suppress(OSError):
-            if time.time() - path.stat().st_mtime > HOST_LOCK_SECONDS:  # else somebody may be at work in it
+            if time.time() - path.stat().st_mtime > HOST_LOCK_SECONDS:  # a newer one may still be in use
                 path.unlink()
 
 
 def _check_unchanged(change: FileChange) -> None:
     if _read(change.path) != change.found:
-        raise Conflict(f"{change.path} was changed by another program just now", "do it again")
+        raise Conflict(f"{change.path} was just changed by another program", "try again")
 
 
 def text_of(path: Path, *, marked: bool = True) -> str | None:
-    """What a file says; None where there is none. `marked` is as in FileEdit.
+    """Return a file's text, or None if it is missing. `marked` is as in FileEdit.
 
-    Raises Invalid, TooLarge or Unavailable where it cannot be read.
+    Raises Invalid, TooLarge or Unavailable if it cannot be read.
     """
     target = project_detection.resolve_path(path)
-    found = _read(target)
+    content = _read(target)
     with name_file_in_errors(target):
-        return None if found is None else _text(found, marked=marked)[0]
+        return None if content is None else _decode(content, marked=marked)[0]
 
 
-def _allowed(change: FileChange) -> FileChange:
-    """The change, unless its file is read-only: renaming another one over it would work, but is not what that means."""
+def _check_writable(change: FileChange) -> FileChange:
+    """Return the change, unless its file is read-only. A rename could replace it, but would defy the user's intent."""
     before = None if change.found == change.after else files.stat_or_none(change.path)
     if before is not None and not before.st_mode & stat.S_IWUSR:
         raise Unavailable(f"{change.path} is read-only", f"make it writable, or {_BY_HAND}")
     return change
 
 
-def _before(home: Path, edit: FileEdit, target: Path, found: bytes | None) -> bytes | None:
-    """What the file would be had Cortex never come."""
-    if found is None:
+def _find_original(home: Path, edit: FileEdit, target: Path, current: bytes | None) -> bytes | None:
+    """Return the content that the file would have without Cortex's changes."""
+    if current is None:
         return None
-    known = file_backup.load(home, target)
-    if known is not None and known.written == file_backup.digest(found):
-        return known.content
-    was = None if known is None else known.content
-    text, mark = _text(found)
-    without = edit.take(text, _text(was)[0])
-    if without == text:
-        return found
-    # What is left of a file that was not there is nothing, also where it is a pair of braces.
-    empty = not without.strip() or (known is not None and edit.says(without) == edit.says(""))
-    return None if was is None and empty else mark + without.encode()
+    backup = file_backup.load(home, target)
+    if backup is not None and backup.written == file_backup.digest(current):
+        return backup.content
+    original = None if backup is None else backup.content
+    text, mark = _decode(current)
+    remainder = edit.take(text, _decode(original)[0])
+    if remainder == text:
+        return current
+    # If Cortex created the file and nothing is left of it, or only `{}`, the file should not exist.
+    empty = not remainder.strip() or (backup is not None and edit.says(remainder) == edit.says(""))
+    return None if original is None and empty else mark + remainder.encode()
 
 
 def _replace(change: FileChange, content: bytes, *, private: bool) -> None:
-    """Write the file with the rights and the owner that it had."""
+    """Write the file, preserving its permissions and owner."""
     before = files.stat_or_none(change.path)
-    # Writing takes a while, in which its program may write it too.
+    # Check again just before replacing, because the client may write the file in the meantime.
     with files.replace_file(change.path, partial(_check_unchanged, change)) as file:
         file.write(content)
         if os.name == "posix":
@@ -199,27 +201,27 @@ def _replace(change: FileChange, content: bytes, *, private: bool) -> None:
 
 
 @contextlib.contextmanager
-def _alone(lock: Path | None) -> Iterator[None]:
-    """Hold the host's lock. One whose holder was silent for HOST_LOCK_SECONDS is taken over, as hosts do.
+def _hold_client_lock(lock: Path | None) -> Iterator[None]:
+    """Hold the client's lock. Like the client, take over a lock that was not refreshed for HOST_LOCK_SECONDS.
 
-    Raises Unavailable where it is held for longer than that.
+    Raises Unavailable if another program keeps holding it.
     """
     if lock is None:
         yield
         return
-    until = time.monotonic() + 2 * HOST_LOCK_SECONDS
-    while not _made(lock):
-        if time.monotonic() > until:
-            raise Unavailable(f"{lock} is held by another program", "end that, then do this again")
+    deadline = time.monotonic() + 2 * HOST_LOCK_SECONDS
+    while not _try_lock(lock):
+        if time.monotonic() > deadline:
+            raise Unavailable(f"{lock} is held by another program", "close that program, then try again")
         time.sleep(HOST_LOCK_PAUSE_SECONDS)
     try:
         yield
     finally:
-        with contextlib.suppress(OSError):  # taken over by somebody who found us too slow
+        with contextlib.suppress(OSError):  # another process took the lock over as stale
             lock.rmdir()
 
 
-def _made(lock: Path) -> bool:
+def _try_lock(lock: Path) -> bool:
     try:
         lock.mkdir()
     except FileExistsError:
@@ -236,17 +238,20 @@ def _read(target: Path) -> bytes | None:
     except (FileNotFoundError, NotADirectoryError):
         return None
     except OSError as error:
-        raise Unavailable(f"{target} cannot be read ({error.strerror})", "see who may read it") from None
+        raise Unavailable(f"cannot read {target} ({error.strerror})", "check its permissions") from None
     if len(data) > HOST_FILE_BYTES_MAX:
         raise TooLarge(f"{target} is larger than {HOST_FILE_BYTES_MAX} bytes", _BY_HAND)
     return data
 
 
-def _text(data: bytes | None, *, marked: bool = True) -> tuple[str, bytes]:
-    """The text, and the byte order mark before it. Raises Invalid for a mark where there may be none."""
+def _decode(data: bytes | None, *, marked: bool = True) -> tuple[str, bytes]:
+    """Return the text and its byte order mark. Raises Invalid if there is a mark and `marked` is false."""
     mark = files.BOM if (data or b"").startswith(files.BOM) else b""
     if mark and not marked:
-        raise Invalid("line 1: a byte order mark, which this program does not read", "save it as UTF-8 without one")
+        raise Invalid(
+            "line 1: the file starts with a byte order mark, which this client cannot read",
+            "save it as UTF-8 without one",
+        )
     try:
         return (data or b"").removeprefix(mark).decode(), mark
     except UnicodeDecodeError as error:
@@ -256,7 +261,7 @@ def _text(data: bytes | None, *, marked: bool = True) -> tuple[str, bytes]:
 
 @contextlib.contextmanager
 def name_file_in_errors(target: Path) -> Iterator[None]:
-    """Errors within say which file they speak of."""
+    """Prefix the message of any CortexError in the block with the file's path."""
     try:
         yield
     except CortexError as error:

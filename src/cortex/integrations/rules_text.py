@@ -1,4 +1,4 @@
-"""What Cortex writes for models to read, rules and a skill: between markers, round which the file is its owner's."""
+"""The rules and the skill that Cortex writes for models. They go between markers, and the rest is the user's."""
 
 import re
 from pathlib import Path
@@ -8,11 +8,11 @@ from cortex.integrations.reversible_edit import FileEdit
 from cortex.mcp.initialize import compose_instructions
 
 _BEGIN, _END = "<!-- cortex: begin", "<!-- cortex: end -->"
-_WARNING = " (each `cortex install` writes this anew: add yours outside) -->"
-# No other marker is within one: a beginning without an end is no section of ours.
+_WARNING = " (`cortex install` overwrites this section; add your own text outside it) -->"
+# A section contains no other marker, so a begin marker without an end never matches.
 _SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?{_BEGIN}(?:(?!<!-- cortex: ).|(?!))*+{_END}\r?\n?", re.DOTALL)
 
-# What makes a host read a rule at every start, by the end of the file's name.
+# The front matter that makes a client read a rule at every start, by file name suffix.
 _HEADS = {
     ".mdc": "description: The memory of this project\nglobs:\nalwaysApply: true",
     ".instructions.md": 'applyTo: "**"',
@@ -32,46 +32,46 @@ _SKILL = """\
 # Project memory
 
 {}
-Where the tools of the MCP server `cortex` are not there, the command line does the same: `cortex recall "the task"`,
-`cortex search "words"`, `cortex store "One sentence" --type decision`. Add `--project user` for what holds for the
-person in every repository. `cortex --help` has the rest.
+If the tools of the MCP server `cortex` are unavailable, use the command line: `cortex recall "the task"`,
+`cortex search "words"`, `cortex store "One sentence" --type decision`. Add `--project user` for facts about the
+user that hold in every repository. See `cortex --help` for more.
 """
 
 
 def rules(path: Path, *, code: bool = False) -> FileEdit:
-    """The instructions as rules that are read at every start."""
+    """Return the edit that writes the instructions as rules, which are read at every start."""
     if path.name == "AGENTS.md":
-        return _section(path, "", f"## Project memory\n\n{_instructions(code)}")
+        return _build_section_edit(path, "", f"## Project memory\n\n{_get_instructions(code)}")
     head = next(head for end, head in _HEADS.items() if path.name.endswith(end))
-    return _section(path, f"---\n{head}\n---\n\n", f"# Project memory\n\n{_instructions(code)}")
+    return _build_section_edit(path, f"---\n{head}\n---\n\n", f"# Project memory\n\n{_get_instructions(code)}")
 
 
 def skill(path: Path, *, code: bool = False) -> FileEdit:
-    """The instructions as a skill, which a model reads when it fits."""
-    return _section(path, _SKILL_HEAD, _SKILL.format(_instructions(code)))
+    """Return the edit that writes the instructions as a skill, which a model reads when it is relevant."""
+    return _build_section_edit(path, _SKILL_HEAD, _SKILL.format(_get_instructions(code)))
 
 
-def _instructions(code: bool) -> str:
+def _get_instructions(code: bool) -> str:
     return compose_instructions(("memory", "code") if code else ("memory",))
 
 
-def _section(path: Path, head: str, content: str) -> FileEdit:
-    """A section between markers, at the end of the file; one that is new begins with `head`."""
+def _build_section_edit(path: Path, head: str, content: str) -> FileEdit:
+    """Return the edit for a marked section at the end of a file. A new file begins with `head`."""
     section = f"{_BEGIN}{_WARNING}\n{content}{_END}\n"
 
     def put(text: str) -> str:
         text = text or head
         newline = line_end(text)
         written = section.replace("\n", newline)
-        if found := _SECTION.search(text):
-            before = found[0][: found[0].index(_BEGIN)]
-            return text[: found.start()] + before + written + text[found.end() :]
+        if match := _SECTION.search(text):
+            before = match[0][: match[0].index(_BEGIN)]
+            return text[: match.start()] + before + written + text[match.end() :]
         between = "" if text == head else newline if text.endswith("\n") else 2 * newline
         return text + between + written
 
     def take(text: str, before: str) -> str:
-        left = _SECTION.sub("", text)
-        # A head alone says nothing to anybody. Where it was there before, it stays.
-        return before if left != text and _HEAD.fullmatch(left) else left
+        remainder = _SECTION.sub("", text)
+        # Front matter alone is useless, so restore the original content, which keeps it only if it was there before.
+        return before if remainder != text and _HEAD.fullmatch(remainder) else remainder
 
     return FileEdit(path, put, take, lambda text: take(text, "").strip())

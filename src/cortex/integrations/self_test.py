@@ -1,4 +1,4 @@
-"""The chain from a host to memory, tried: its commands are started as the host does, on a memory for the moment."""
+"""An end-to-end test of installed servers and hooks. It starts them as the client does, on a temporary memory."""
 
 import asyncio
 import os
@@ -23,17 +23,16 @@ from cortex.integrations.hooks import error_log
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.node.doctor import Check
 
-# How long a server or a hook that is tried may take, how often a hook is tried (it gives up soon, as when nothing of
-# it was read from the disk yet), and what is read of a complaint.
+# A hook is tried more than once because it times out quickly, for example if its code is not in the disk cache yet.
 HOST_TRY_SECONDS = 20
 HOST_HOOK_TRIES = 2
 HOST_COMPLAINT_BYTES_MAX = 4 << 10
 
-_SERVER_READS = "cortex_recall"
+_RECALL_TOOL = "cortex_recall"
 
 
 class _Trial(NamedTuple):
-    """A memory of one fact, the canary, in a folder that is soon gone. `environment` leads every command to it."""
+    """A temporary memory with one fact, the canary. `environment` points every command at it."""
 
     home: Path
     work: Path
@@ -41,59 +40,63 @@ class _Trial(NamedTuple):
     environment: Mapping[str, str]
 
 
-async def check(found: list[tuple[InstalledEntry, Found]]) -> list[Check]:
-    """One check for each link, in their order."""
-    commands = [there for _, there in found if isinstance(there, TestableCommand)]
-    told: list[str | CortexError] = []
+async def check(entries: list[tuple[InstalledEntry, Found]]) -> list[Check]:
+    """Return one check for each entry, in order."""
+    commands = [command for _, command in entries if isinstance(command, TestableCommand)]
+    results: list[str | CortexError] = []
     if commands:
         try:
-            told = await _tried(commands)
+            results = await _test_commands(commands)
         except (CortexError, OSError) as error:
-            why = f"not tried, since no memory can be made for that: {error}"
-            told = [Unavailable(why, "make room where temporary files go, in TMPDIR")] * len(commands)
-    return [_said(link, told.pop(0) if isinstance(there, TestableCommand) else there) for link, there in found]
+            why = f"not tested: cannot create a temporary database ({error})"
+            results = [Unavailable(why, "free some space in the temporary folder (TMPDIR)")] * len(commands)
+    return [
+        _build_check(link, results.pop(0) if isinstance(command, TestableCommand) else command)
+        for link, command in entries
+    ]
 
 
-def _said(link: InstalledEntry, came: str | SkipReason | CortexError) -> Check:
-    """A check from what came of a link."""
-    if isinstance(came, CortexError):
-        return Check(name=link.name, ok=False, found=came.message, hint=came.hint or link.mending)
-    found = f"not tried: {came.why}" if isinstance(came, SkipReason) else came
+def _build_check(link: InstalledEntry, result: str | SkipReason | CortexError) -> Check:
+    if isinstance(result, CortexError):
+        return Check(name=link.name, ok=False, found=result.message, hint=result.hint or link.mending)
+    summary = f"not tested: {result.why}" if isinstance(result, SkipReason) else result
     if (access := link.access) is None:
-        return Check(name=link.name, ok=True, found=found, hint="")
-    return Check(name=link.name, ok=access.ok, found="; ".join([found, *access.findings]), hint="; ".join(access.hints))
+        return Check(name=link.name, ok=True, found=summary, hint="")
+    return Check(
+        name=link.name, ok=access.ok, found="; ".join([summary, *access.findings]), hint="; ".join(access.hints)
+    )
 
 
-async def _tried(commands: list[TestableCommand]) -> list[str | CortexError]:
-    """What each command came to. They run side by side, as many as there are cores; equal ones run once."""
-    # What Windows still holds open there is not worth an error.
+async def _test_commands(commands: list[TestableCommand]) -> list[str | CortexError]:
+    """Test the commands concurrently, one per core, and return their results. Identical commands run once."""
+    # Ignore files that Windows still holds open.
     with tempfile.TemporaryDirectory(prefix="cortex-doctor-", ignore_cleanup_errors=True) as folder:
-        trial = await _begun(Path(folder))
+        trial = await _create_trial(Path(folder))
         gate = asyncio.Semaphore(machine.cores())
         keys = [(command.words, tuple(command.environment.items())) for command in commands]
-        each = dict(zip(keys, commands, strict=True))
-        came = await asyncio.gather(*(_proved(command, trial, gate) for command in each.values()))
-        told = dict(zip(each, came, strict=True))
-    return [_with_place(told[key], command) for key, command in zip(keys, commands, strict=True)]
+        unique = dict(zip(keys, commands, strict=True))
+        outcomes = await asyncio.gather(*(_test_command(command, trial, gate) for command in unique.values()))
+        results = dict(zip(unique, outcomes, strict=True))
+    return [_add_memory_location(results[key], command) for key, command in zip(keys, commands, strict=True)]
 
 
-def _with_place(came: str | CortexError, command: TestableCommand) -> str | CortexError:
+def _add_memory_location(result: str | CortexError, command: TestableCommand) -> str | CortexError:
     note = f"; {command.note}" if command.note else ""
-    return f"{came}; it remembers in {command.memory}{note}" if isinstance(came, str) else came
+    return f"{result}; it uses {command.memory}{note}" if isinstance(result, str) else result
 
 
-async def _proved(command: TestableCommand, trial: _Trial, gate: asyncio.Semaphore) -> str | CortexError:
-    prove = _fires if "hook" in command.words else _answers
+async def _test_command(command: TestableCommand, trial: _Trial, gate: asyncio.Semaphore) -> str | CortexError:
+    test = _test_hook if "hook" in command.words else _test_server
     try:
         async with gate, asyncio.timeout(HOST_TRY_SECONDS):
-            return await prove(command, trial)
+            return await test(command, trial)
     except TimeoutError:
-        return Unavailable(f"{command.words[0]} was started, and is not done within {HOST_TRY_SECONDS} s")
+        return Unavailable(f"{command.words[0]} started, but did not finish within {HOST_TRY_SECONDS} s")
     except CortexError as error:
         return error
 
 
-async def _begun(folder: Path) -> _Trial:
+async def _create_trial(folder: Path) -> _Trial:
     home, work = folder / "home", folder / "work"
     home.mkdir()
     work.mkdir()
@@ -112,65 +115,67 @@ async def _begun(folder: Path) -> _Trial:
     return _Trial(home, work, canary, environment)
 
 
-async def _answers(command: TestableCommand, trial: _Trial) -> str:
-    """Talk to the server as its host does. Raises Unavailable for what it does not answer."""
-    async with _started(command, trial) as (process, errors):
+async def _test_server(command: TestableCommand, trial: _Trial) -> str:
+    """Talk to the MCP server as a client does. Raises Unavailable if it does not respond correctly."""
+    async with _start_process(command, trial) as (process, errors):
         try:
             client = {"name": "cortex-doctor", "version": "1"}
             hello = {"protocolVersion": "2025-06-18", "capabilities": {}, "clientInfo": client}
-            await _asked(process, "initialize", hello)
-            _say(process, {"method": "notifications/initialized"})
-            tools = [tool["name"] for tool in (await _asked(process, "tools/list", {}))["tools"]]
-            if _SERVER_READS in tools:
-                answer = await _asked(process, "tools/call", {"name": _SERVER_READS, "arguments": {}})
+            await _send_request(process, "initialize", hello)
+            _send_message(process, {"method": "notifications/initialized"})
+            tools = [tool["name"] for tool in (await _send_request(process, "tools/list", {}))["tools"]]
+            if _RECALL_TOOL in tools:
+                answer = await _send_request(process, "tools/call", {"name": _RECALL_TOOL, "arguments": {}})
                 if trial.canary not in str(answer):
-                    raise Unavailable(f"the server does not tell what is known: {answer}")
+                    raise Unavailable(f"the server did not return the test fact: {answer}")
         except (OSError, EOFError, LookupError, TypeError, ValueError, msgspec.DecodeError) as error:
-            raise Unavailable(f"the server does not answer as it should: {_last(errors) or repr(error)}") from None
-    return f"answers, with {len(tools)} tools"
+            raise Unavailable(
+                f"the server did not respond correctly: {_read_last_line(errors) or repr(error)}"
+            ) from None
+    return f"responds with {len(tools)} tools"
 
 
-async def _asked(process: asyncio.subprocess.Process, method: str, params: dict[str, Any]) -> Any:
-    """The result of one request. Raises EOFError where the server ends, LookupError where it refuses."""
+async def _send_request(process: asyncio.subprocess.Process, method: str, params: dict[str, Any]) -> Any:
+    """Return the result of one request. Raises EOFError if the server exits, and LookupError for an error reply."""
     assert process.stdout is not None, "it was started with pipes"
-    _say(process, {"id": method, "method": method, "params": params})
+    _send_message(process, {"id": method, "method": method, "params": params})
     while line := await process.stdout.readline():
-        said = msgspec.json.decode(line)
-        if isinstance(said, dict) and said.get("id") == method:
-            return said["result"]
-    raise EOFError(f"it ended at {method}")
+        message = msgspec.json.decode(line)
+        if isinstance(message, dict) and message.get("id") == method:
+            return message["result"]
+    raise EOFError(f"the server exited during {method}")
 
 
-def _say(process: asyncio.subprocess.Process, message: dict[str, Any]) -> None:
+def _send_message(process: asyncio.subprocess.Process, message: dict[str, Any]) -> None:
     assert process.stdin is not None, "it was started with pipes"
     process.stdin.write(msgspec.json.encode({"jsonrpc": "2.0", **message}) + b"\n")
 
 
-async def _fires(command: TestableCommand, trial: _Trial) -> str:
-    """Tell the hook that a session starts. Raises Unavailable where it does not say what is known."""
+async def _test_hook(command: TestableCommand, trial: _Trial) -> str:
+    """Send the hook a session start event. Raises Unavailable if its reply lacks the test fact."""
     host, event = command.words[-2:]
     for session in range(HOST_HOOK_TRIES):
-        told = {
+        payload = {
             "session_id": f"{host} {session}",
             "cwd": str(trial.work),
             "transcript_path": "",
             "source": "startup",
         }
-        async with _started(command, trial) as (process, errors):
-            said, _ = await process.communicate(msgspec.json.encode(told))
-            complaint = _last(errors)
-        if trial.canary.encode() in said:
-            return "tells a session what is known"
-    noted = [line for line in error_log.read_lines(trial.home) if f"{host} {event}" in line]
-    why = complaint or (noted[-1] if noted else f"it says {said.decode(errors='replace')!r}")
-    raise Unavailable(f"the hook does not tell a session what is known: {why}")
+        async with _start_process(command, trial) as (process, errors):
+            output, _ = await process.communicate(msgspec.json.encode(payload))
+            stderr_line = _read_last_line(errors)
+        if trial.canary.encode() in output:
+            return "briefs a new session"
+    logged = [line for line in error_log.read_lines(trial.home) if f"{host} {event}" in line]
+    why = stderr_line or (logged[-1] if logged else f"its output was {output.decode(errors='replace')!r}")
+    raise Unavailable(f"the hook did not return the test fact: {why}")
 
 
 @asynccontextmanager
-async def _started(
+async def _start_process(
     command: TestableCommand, trial: _Trial
 ) -> AsyncIterator[tuple[asyncio.subprocess.Process, IO[bytes]]]:
-    """The command as a process, which ends with the block, and the file that it complains to."""
+    """Run the command for the duration of a block. Yield the process and the file with its standard error."""
     pipe = asyncio.subprocess.PIPE
     with tempfile.TemporaryFile() as errors:
         try:
@@ -184,8 +189,8 @@ async def _started(
                 limit=limits.MCP_LINE_BYTES_MAX,
                 start_new_session=True,
             )
-        except (OSError, ValueError) as error:  # ValueError for words that no process can be given
-            raise Unavailable(f"{command.words[0]} does not start ({error})") from None
+        except (OSError, ValueError) as error:  # ValueError is for invalid arguments, such as a NUL character
+            raise Unavailable(f"cannot start {command.words[0]} ({error})") from None
         try:
             yield process, errors
         finally:
@@ -195,16 +200,16 @@ async def _started(
 
 
 def _kill(process: asyncio.subprocess.Process) -> None:
-    """End it with all that it started, which would keep its pipes open."""
+    """Kill the process and its children, which would keep its pipes open."""
     if sys.platform == "win32":
         process.kill()
         return
-    with suppress(ProcessLookupError):  # it ended just now
+    with suppress(ProcessLookupError):  # it has just exited
         os.killpg(process.pid, signal.SIGKILL)
 
 
-def _last(errors: IO[bytes]) -> str:
-    """The last line that a process complained with."""
+def _read_last_line(errors: IO[bytes]) -> str:
+    """Return the last non-empty line of a process's standard error."""
     errors.seek(max(0, errors.seek(0, os.SEEK_END) - HOST_COMPLAINT_BYTES_MAX))
     lines = errors.read().decode(errors="replace").split("\n")
     return next((line for line in reversed(lines) if line.strip()), "")

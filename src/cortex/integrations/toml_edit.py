@@ -1,4 +1,4 @@
-"""One table of a TOML file, written or taken out as text: every other line stays, and those in it that say the same."""
+"""Text edits of one table in a TOML file. All other lines, and the table's unchanged lines, are preserved."""
 
 import json
 import re
@@ -11,81 +11,86 @@ from cortex.base import limits
 from cortex.errors import Conflict, Invalid
 from cortex.integrations.json_edit import Json, get_value, line_end, members_of
 
-# A text between three quotes may end with two of its own.
+# A triple-quoted string may end with up to two quotes of its own.
 _TEXTS = re.compile(r'"""(?:[^\\]|\\.)*?"{3,5}|\'\'\'.*?\'{3,5}|"(?:[^"\\\n]|\\.)*"|\'[^\'\n]*\'|#[^\n]*', re.DOTALL)
 _BARE_KEY = re.compile(r"[A-Za-z0-9_-]+")
 
 
 def parse(text: str) -> Json:
-    """What the text says. Raises Invalid with the line for what is no TOML."""
+    """Parse a text. Raises Invalid with the line number if it is not TOML."""
     try:
         return cast("Json", tomllib.loads(text))
-    except (RecursionError, ValueError) as error:  # TOMLDecodeError, and what int() says of thousands of digits
-        raise Invalid(f"not TOML: {error}", "mend that line") from None
+    except (RecursionError, ValueError) as error:  # TOMLDecodeError, or int() with thousands of digits
+        raise Invalid(f"invalid TOML: {error}", "fix that line") from None
 
 
 def set_value(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
-    """The text with `table` at `path`, where that stood before or else at the end.
+    """Set the table at `path`, in its existing position or at the end.
 
-    Raises Conflict where that stands in another form, which only its owner can change.
+    Raises Conflict if its parent is an inline table or similar, which the user must rewrite.
     """
-    after = _put(text, path, table)
+    after = _put_table(text, path, table)
     try:
         tomllib.loads(after)
     except tomllib.TOMLDecodeError:
         name = ".".join(path)
-        raise Conflict(f"{path[0]} stands there in a form that is closed", f"write it as [{name}]") from None
+        raise Conflict(
+            f"cannot add to {path[0]}: it is not written as a standard TOML table", f"write it as [{name}]"
+        ) from None
     return after
 
 
-def _put(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
-    if _body(text, path) is not None:
-        there = members_of(get_value(parse(text), path))
-        names = [*table, *(name for name in there if name not in table)]
+def _put_table(text: str, path: tuple[str, ...], table: dict[str, Json]) -> str:
+    if _find_body(text, path) is not None:
+        current = members_of(get_value(parse(text), path))
+        names = [*table, *(name for name in current if name not in table)]
         if len(names) > limits.HOST_PLACES_MAX:
-            return _put(remove_value(text, path), path, table)
+            return _put_table(remove_value(text, path), path, table)
         for name in names:
             value = table.get(name)
-            if there.get(name) != value:
+            if current.get(name) != value:
                 below = (*path, name)
-                if isinstance(value, dict) and _body(text, below) is not None:
-                    text = _put(text, below, value)
+                if isinstance(value, dict) and _find_body(text, below) is not None:
+                    text = _put_table(text, below, value)
                 else:
-                    text = _set(remove_value(text, below), path, name, value)
+                    text = _set_key(remove_value(text, below), path, name, value)
         return text
     newline = line_end(text)
-    lines = [f"[{'.'.join(map(_key, path))}]", *(f"{_key(name)} = {_value(value)}" for name, value in table.items())]
+    lines = [
+        f"[{'.'.join(map(_format_key, path))}]",
+        *(f"{_format_key(name)} = {_format_value(value)}" for name, value in table.items()),
+    ]
     if text.strip():
         text += newline if text.endswith("\n") else 2 * newline
     return text + newline.join(lines) + newline
 
 
-def _set(text: str, path: tuple[str, ...], name: str, value: Json) -> str:
-    """The text with another value in the lines of a table; None takes the name out."""
-    body = _body(text, path)
-    assert body is not None, "the table is there"
-    found = [(start, end) for said, start, end in _statements(text, *body) if said == name]
-    start, end = found[0] if found else (body[1], body[1])
-    # What is behind the value, which may be a comment.
-    rest = text[start + len(_masked(text[start:end]).rstrip()) : end] or line_end(text)
+def _set_key(text: str, path: tuple[str, ...], name: str, value: Json) -> str:
+    """Set one key in a table's lines, or remove it if `value` is None."""
+    body = _find_body(text, path)
+    assert body is not None, "the table exists"
+    spans = [(start, end) for key, start, end in _list_statements(text, *body) if key == name]
+    start, end = spans[0] if spans else (body[1], body[1])
+    # Keep the rest of the line, which may be a comment.
+    rest = text[start + len(_mask(text[start:end]).rstrip()) : end] or line_end(text)
     before = "" if text[:start].endswith("\n") else line_end(text)
-    line = "" if value is None else f"{before}{_key(name)} = {_value(value)}{rest}"
-    return text[:start] + line + _without(text, found)[start:]
+    line = "" if value is None else f"{before}{_format_key(name)} = {_format_value(value)}{rest}"
+    return text[:start] + line + _remove_spans(text, spans)[start:]
 
 
-def _body(text: str, path: tuple[str, ...]) -> tuple[int, int] | None:
-    """Where the lines of that very table stand, behind its header."""
-    for start, end in _spans(text, path):
+def _find_body(text: str, path: tuple[str, ...]) -> tuple[int, int] | None:
+    """Return the offsets of the lines below the header of exactly this table."""
+    for start, end in _find_spans(text, path):
         body = text.find("\n", start) + 1 or end
-        if _header(text[start:body]) == path:
+        if _parse_header(text[start:body]) == path:
             return min(body, end), end
     return None
 
 
-def _statements(text: str, start: int, end: int) -> Iterator[tuple[str | None, int, int]]:
-    """The name that each statement sets, and where it stands. Within brackets and texts a line's end is not its end."""
+def _list_statements(text: str, start: int, end: int) -> Iterator[tuple[str | None, int, int]]:
+    """Yield each statement's key and offsets. A line break inside brackets or a string does not end a statement."""
     depth = 0
-    for stop, char in enumerate(_masked(text[start:end]), start + 1):
+    for stop, char in enumerate(_mask(text[start:end]), start + 1):
         depth += (char in "[{") - (char in "]}")
         if stop == end or (char == "\n" and not depth):
             yield next(iter(tomllib.loads(text[start:stop])), None), start, stop
@@ -93,41 +98,41 @@ def _statements(text: str, start: int, end: int) -> Iterator[tuple[str | None, i
 
 
 def remove_value(text: str, path: tuple[str, ...]) -> str:
-    """The text without the table at `path`, those below it, and the empty line before it."""
-    spans = _spans(text, path)
+    """Remove the table at `path`, its subtables, and the empty line before it."""
+    spans = _find_spans(text, path)
     if not spans:
         return text
     start, end = spans[0]
     before = re.search(r"(?<=\n)\r?\n\Z", text[:start])
-    return _without(text, [(before.start() if before else start, end), *spans[1:]])
+    return _remove_spans(text, [(before.start() if before else start, end), *spans[1:]])
 
 
-def _spans(text: str, path: tuple[str, ...]) -> list[tuple[int, int]]:
-    """Where the table at `path` and those below it stand. Comments and blanks behind one belong to the next."""
-    masked = _masked(text)
-    places = [found.start() for found in re.finditer(r"^[ \t]*\[", masked, re.MULTILINE)]
+def _find_spans(text: str, path: tuple[str, ...]) -> list[tuple[int, int]]:
+    """Return the offsets of a table and its subtables. Trailing comments and blank lines belong to the next table."""
+    masked = _mask(text)
+    places = [match.start() for match in re.finditer(r"^[ \t]*\[", masked, re.MULTILINE)]
     spans = []
     for start, stop in pairwise([*places, len(text)]):
-        if _header(text[start : text.find("\n", start) + 1 or None])[: len(path)] == path:
+        if _parse_header(text[start : text.find("\n", start) + 1 or None])[: len(path)] == path:
             filled = len(masked[start:stop].rstrip())
             end = text.find("\n", start + filled) + 1 or len(text)
             spans.append((start, min(end, stop)))
     return spans
 
 
-def _masked(text: str) -> str:
-    """The text with blanks for comments, and with nothing in its strings that could mean something."""
+def _mask(text: str) -> str:
+    """Replace comments with spaces and strings with x's, so that neither can be mistaken for syntax."""
     return _TEXTS.sub(lambda m: (" " if m[0][0] == "#" else "x") * len(m[0]), text)
 
 
-def _without(text: str, spans: list[tuple[int, int]]) -> str:
+def _remove_spans(text: str, spans: list[tuple[int, int]]) -> str:
     for start, end in reversed(spans):
         text = text[:start] + text[end:]
     return text
 
 
-def _header(line: str) -> tuple[str, ...]:
-    """The path that a line such as `[a."b.c"]` names; nothing for another line that begins so."""
+def _parse_header(line: str) -> tuple[str, ...]:
+    """Return the path in a header such as `[a."b.c"]`, or () for any other line that starts with a bracket."""
     try:
         inner: object = tomllib.loads(line)
     except tomllib.TOMLDecodeError:
@@ -139,16 +144,16 @@ def _header(line: str) -> tuple[str, ...]:
     return tuple(path)
 
 
-def _key(name: str) -> str:
+def _format_key(name: str) -> str:
     return name if _BARE_KEY.fullmatch(name) else json.dumps(name, ensure_ascii=False)
 
 
-def _value(value: Json) -> str:
-    """A value on one line. JSON writes texts and numbers as TOML does."""
+def _format_value(value: Json) -> str:
+    """Format a value on one line. JSON strings and numbers are valid TOML."""
     if isinstance(value, dict):
-        return "{ " + ", ".join(f"{_key(name)} = {_value(each)}" for name, each in value.items()) + " }"
+        return "{ " + ", ".join(f"{_format_key(name)} = {_format_value(each)}" for name, each in value.items()) + " }"
     if isinstance(value, list):
-        return "[" + ", ".join(map(_value, value)) + "]"
+        return "[" + ", ".join(map(_format_value, value)) + "]"
     if value is None:
         raise Invalid("TOML has no null", "leave the key out")
     return json.dumps(value, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""Read from a client's files whether its model sees Cortex's tools, and which of them run without a prompt."""
+"""Checks of a client's files: whether its model sees Cortex's tools, and which of them run without a prompt."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -16,13 +16,14 @@ from cortex.integrations.mcp_entry import SERVER_NAME
 from cortex.integrations.tool_permissions import APPROVAL_KEY, APPROVED, qualify_name
 from cortex.settings import Settings
 
-# The tools that a user can agree to. They read, or add to a fact's history. None runs a command or writes a file.
+# The tools that a user can allow. They only read facts or add to their history. None runs a command or writes a file.
 _MEMORY_TOOLS = ("recall", "search", "show", "store", "revise", "vote")
 _CODE_TOOLS = ("code_search", "code_show", "code_callers")
 ALLOWABLE_TOOLS = tuple(f"cortex_{name}" for name in (*_MEMORY_TOOLS, *_CODE_TOOLS))
 
 Decision: TypeAlias = Literal["allow", "ask", "deny"]
-# `deferred`: the entry lacks the field. `declined`: the user gave it another value. `too_many`: the set `all`.
+# `deferred`: the entry lacks the visibility field. `declined`: the user set another value. `too_many`: the entry offers
+# the tool set `all`.
 Visibility: TypeAlias = Literal["visible", "deferred", "declined", "too_many", "unknown"]
 
 _STRICTNESS: tuple[Decision, ...] = ("allow", "ask", "deny")
@@ -41,10 +42,10 @@ class ToolRule(NamedTuple):
 
 
 class ToolAccess(NamedTuple):
-    """Whether the tools are visible, the rule (if any) for each tool that may be allowed, and Cortex's other names.
+    """The tools' visibility, the rule (if any) for each allowable tool, and other entries that start Cortex.
 
-    `asks_by_default` says whether the client asks before a tool that no rule covers, and `offers_all` whether
-    the server has the set `all`.
+    `asks_by_default` is true if the client asks before running a tool that no rule covers. `offers_all` is true if the
+    server has the tool set `all`.
     """
 
     visibility: Visibility
@@ -54,11 +55,11 @@ class ToolAccess(NamedTuple):
     offers_all: bool
 
     def list_tools(self, decision: Decision | None) -> tuple[str, ...]:
-        """The tools with this decision; for None, those without a rule."""
+        """Return the tools with this decision, or those without a rule for None."""
         return tuple(tool for tool, rule in self.rules.items() if (rule.decision if rule else None) == decision)
 
     def describe_restrictions(self) -> list[str]:
-        """One clause for each of the user's rules that asks for or blocks tools."""
+        """Return one clause for each of the user's rules that blocks tools or requires a prompt."""
         tools: dict[ToolRule, list[str]] = {}
         for tool, rule in self.rules.items():
             if rule is not None and rule.decision != "allow":
@@ -72,10 +73,10 @@ class ToolAccess(NamedTuple):
 def read_access(
     host: ClientProgram, scope: Scope, ground: MachinePaths, chosen: Settings, text: str, planned: Mapping[Path, str]
 ) -> ToolAccess:
-    """The access to the server in the configuration `text`. Raises Invalid if that is damaged.
+    """Determine the tool access for the server in the configuration `text`. Raises Invalid if it is damaged.
 
-    The user's rules always count, and the project's rules do if `scope` is `project`. `planned` has the content of
-    files that are about to change.
+    The user's rules always count, and the project's rules count if `scope` is `project`. `planned` has the new content
+    of files that are about to change.
     """
     entry = mcp_entry.read_entry(host, text)
     sets = mcp_entry.list_tool_sets(entry, chosen.mcp_tools)
@@ -86,10 +87,10 @@ def read_access(
     rules = {tool: _find_rule(host, tool, documents) for tool in tools}
     visibility = _read_visibility(host, members_of(entry), sets)
     other_names = mcp_entry.list_other_names(host, text)
-    return ToolAccess(visibility, rules, other_names, _asks_by_default(host, documents), "all" in sets)
+    return ToolAccess(visibility, rules, other_names, _is_prompt_default(host, documents), "all" in sets)
 
 
-def _asks_by_default(host: ClientProgram, documents: Mapping[Path, Json]) -> bool:
+def _is_prompt_default(host: ClientProgram, documents: Mapping[Path, Json]) -> bool:
     """In its default mode, Codex runs any tool whose annotations say that it is neither destructive nor open-world."""
     if host.approvals is None or host.approvals.style != "tables":
         return True
@@ -98,7 +99,7 @@ def _asks_by_default(host: ClientProgram, documents: Mapping[Path, Json]) -> boo
 
 
 def _find_setting(host: ClientProgram, documents: Mapping[Path, Json], *place: str) -> tuple[Json, Path] | None:
-    """A value in the server's entry, and its file. A project's value replaces the user's."""
+    """Return a value in the server's entry, and its file. A project's value overrides the user's."""
     values = [(get_value(each, (host.servers.key, SERVER_NAME, *place)), path) for path, each in documents.items()]
     return next(((value, path) for value, path in reversed(values) if value is not None), None)
 
@@ -121,7 +122,7 @@ def _read_visibility(host: ClientProgram, entry: dict[str, Json], sets: set[str]
 def _read_documents(
     host: ClientProgram, scope: Scope, ground: MachinePaths, texts: Mapping[Path, str]
 ) -> Iterator[tuple[Path, Json]]:
-    """The files with rules, the user's first. A client ignores a file that it cannot read, and so does this."""
+    """Yield the parsed rule files, the user's first. Unreadable files are skipped, as the client skips them."""
     approvals = host.approvals
     if approvals is None:
         return
@@ -144,7 +145,7 @@ def _find_rule(host: ClientProgram, tool: str, documents: Mapping[Path, Json]) -
 
 
 def _find_in_lists(host: ClientProgram, tool: str, documents: Mapping[Path, Json]) -> ToolRule | None:
-    """Deny wins over ask, and ask over allow, in whichever file they are."""
+    """Find the strictest matching rule in any file: deny beats ask, and ask beats allow."""
     name, server = qualify_name(host, tool), f"mcp__{SERVER_NAME}"
     for decision in reversed(_STRICTNESS):
         for path, document in documents.items():
@@ -157,7 +158,7 @@ def _find_in_lists(host: ClientProgram, tool: str, documents: Mapping[Path, Json
 
 
 def _find_in_tables(host: ClientProgram, tool: str, documents: Mapping[Path, Json]) -> ToolRule | None:
-    """A tool's own mode replaces the server's default."""
+    """Find a tool's rule in Codex's tables. The tool's own mode overrides the server's default."""
     find = partial(_find_setting, host, documents)
     if (switch := find("enabled")) and switch[0] is False:
         return ToolRule("deny", switch[1])
@@ -172,7 +173,7 @@ def _find_in_tables(host: ClientProgram, tool: str, documents: Mapping[Path, Jso
 
 
 def _find_in_policies(host: ClientProgram, tool: str, documents: Mapping[Path, Json]) -> ToolRule | None:
-    """The highest priority wins. Settings count as rules with the priorities that Gemini CLI gives them."""
+    """Find the rule with the highest priority. Settings count as rules, with Gemini CLI's priorities."""
     name = qualify_name(host, tool)
     ranked: list[tuple[float, ToolRule]] = []
     for path, document in documents.items():
@@ -198,13 +199,13 @@ def _find_in_policies(host: ClientProgram, tool: str, documents: Mapping[Path, J
 
 
 def _replaces_policy_folder(document: Json) -> bool:
-    """Whether `policyPaths` keeps Gemini CLI from reading the folder that has Cortex's policy."""
+    """Check whether `policyPaths` stops Gemini CLI from reading the folder that has Cortex's policy."""
     paths = [str(path).replace("\\", "/") for path in elements_of(get_value(document, ("policyPaths",)))]
     return bool(paths) and not any(path.rstrip("/").endswith(".gemini/policies") for path in paths)
 
 
 def _matches_policy(rule: dict[str, Json], tool: str, name: str) -> bool:
-    """Whether a rule applies to every call of a tool in an ordinary session."""
+    """Check whether a rule applies to every call of a tool in an ordinary session."""
     if rule.keys() & {"argsPattern", "commandPrefix", "commandRegex", "subagent", "toolAnnotations"}:
         return False
     if rule.get("interactive") is False or "default" not in elements_of(rule.get("modes") or ["default"]):

@@ -1,6 +1,6 @@
-"""Let a client run Cortex's everyday tools without a prompt, and take that back.
+"""Granting and withdrawing a client's permission to run Cortex's everyday tools without a prompt.
 
-A permission carries no mark of its author, so the tools that Cortex added are recorded with the file's backup.
+A permission does not show who added it, so the tools that Cortex added are recorded with the file's backup.
 """
 
 import json
@@ -43,21 +43,21 @@ NO_GRANT = Grant()
 
 
 def list_granted(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> tuple[str, ...]:
-    """The tools that `cortex install` allowed for a client."""
+    """Return the tools that `cortex install` allowed for a client."""
     paths = [] if host.approvals is None else all_files(host.approvals.files, scope, ground)
     backups = [file_backup.load(home, project_detection.resolve_path(path)) for path in paths]
     return tuple(tool for backup in backups if backup is not None for tool in backup.granted.tools)
 
 
 def qualify_name(host: ClientProgram, tool: str) -> str:
-    """The name of a tool in a client's lists of permissions."""
+    """Return a tool's name as it appears in a client's permission lists."""
     if host.approvals is not None and host.approvals.style == "policies":
         return f"mcp_{SERVER_NAME}_{tool}"
     return f"mcp__{SERVER_NAME}__{tool.replace('.', '_')}"
 
 
 def permissions_edit(host: ClientProgram, path: Path, grant: Grant) -> FileEdit:
-    """The permissions in the file at `path`."""
+    """Return the edit that adds or removes the permissions in the file at `path`."""
     assert host.approvals is not None, f"{host.name} reads permissions from a file"
     if host.approvals.style == "tables":
         edit = _edit_tables(path, (host.servers.key, SERVER_NAME), grant)
@@ -122,7 +122,7 @@ def _write_table(text: str, server: tuple[str, str], tool: str, table: dict[str,
         after = toml_edit.set_value(text, place, table) if table else toml_edit.remove_value(text, place)
         if _read_table(after, server, tool) == table:
             return after
-    # The user wrote `tools` as an inline table or with dotted keys, which takes no table header.
+    # The user wrote `tools` as an inline table or with dotted keys, so a table header cannot be added.
     entry = members_of(json_edit.get_value(toml_edit.parse(text), server))
     tools = members_of(entry.pop("tools", None))
     tools[tool] = table

@@ -1,6 +1,6 @@
-"""What carries an installation for one project into the worktrees that hosts make: they get only committed files.
+"""Setup that copies a project installation into the worktrees that clients create, which get only committed files.
 
-An installation for the user needs none of this.
+A user-wide installation needs none of this.
 """
 
 import re
@@ -12,7 +12,7 @@ from cortex.integrations.clients import ClientProgram
 from cortex.integrations.json_edit import elements_of, members_of
 from cortex.integrations.reversible_edit import FileEdit
 
-# These copy the files that `.worktreeinclude` names, if git ignores them. They share one section there.
+# These clients copy the git-ignored files that `.worktreeinclude` lists. They share one section in it.
 COPYING_HOSTS = ("claude-code", "codex")
 
 _BEGIN, _END = "# cortex: begin", "# cortex: end"
@@ -26,15 +26,18 @@ _CURSOR_COPY = (
 
 
 def list_edits(host: ClientProgram, project: Path) -> list[FileEdit]:
-    """The edits for a host, if `project` is the main checkout of a repository."""
+    """Return the edits for a client, if `project` is the main checkout of a repository."""
     if not (project / ".git").is_dir():
         return []
     if host.name in COPYING_HOSTS:
-        return [_list_files(project / ".worktreeinclude"), _list_files(project / ".git" / "info" / "exclude")]
+        return [
+            _build_file_list_edit(project / ".worktreeinclude"),
+            _build_file_list_edit(project / ".git" / "info" / "exclude"),
+        ]
     return [_add_cursor_setup(project / ".cursor" / "worktrees.json")] if host.name == "cursor" else []
 
 
-def _list_files(path: Path) -> FileEdit:
+def _build_file_list_edit(path: Path) -> FileEdit:
     names: list[str] = []
     for host in map(clients.BY_NAME.__getitem__, COPYING_HOSTS):
         names += [*host.servers.files.project, *(host.hooks.files.project if host.hooks else ())]
@@ -52,11 +55,11 @@ def _list_files(path: Path) -> FileEdit:
 
 
 def _add_cursor_setup(path: Path) -> FileEdit:
-    """One more command for a new worktree. Where the project names a script instead of commands, it is left alone."""
+    """Add a setup command for new worktrees. A project that uses a setup script instead is left unchanged."""
 
     def put(text: str) -> str:
         setup = members_of(json_edit.parse(text))
-        # The key for one system hides the general one, so it is not added beside that.
+        # The Unix key would override the general key, so it is not added next to an existing general key.
         key = _CURSOR_ANY if _CURSOR_ANY in setup and _CURSOR_UNIX not in setup else _CURSOR_UNIX
         commands = setup.get(key, [])
         if not isinstance(commands, list) or _CURSOR_COPY in commands:

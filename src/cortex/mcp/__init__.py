@@ -1,1 +1,1 @@
-"""The MCP face: tools, resources and prompts made from the operations."""
+"""The MCP interface: tools, resources and prompts that are built from the operations."""

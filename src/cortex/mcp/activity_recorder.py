@@ -1,4 +1,4 @@
-"""Add the replies of one MCP connection to the activity record."""
+"""Recording of an MCP connection's replies in the activity record."""
 
 from collections.abc import Iterable
 from typing import Any, NamedTuple
@@ -31,7 +31,7 @@ class _Summary(NamedTuple):
 
 
 class _RecentSummaries:
-    """The summaries of this second's results. A busy node sends the same cached result many times."""
+    """A cache of the current second's result summaries. A busy server sends the same cached result many times."""
 
     def __init__(self) -> None:
         self._second = ""
@@ -40,7 +40,7 @@ class _RecentSummaries:
     def summarize(self, response: Struct, result: dict[str, Any], second: str) -> _Summary:
         if second != self._second:
             self._second, self._summaries = second, {}
-        # The key holds no text, which may be forgotten meanwhile.
+        # The key contains only a hash of the text, because a fact in it may be forgotten meanwhile.
         text = result["content"][0]["text"]
         key = id(result), hash(text)
         if (summary := self._summaries.get(key)) is None:
@@ -55,7 +55,7 @@ _recent = _RecentSummaries()
 
 
 class ActivityRecorder:
-    """Records the tool calls, resources and prompts that one client is answered."""
+    """A recorder of the replies to one client's tool calls, resource reads and prompts."""
 
     def __init__(self, settings: Settings, connection: McpConnection) -> None:
         self._record = ActivityRecord.locate(settings)
@@ -64,9 +64,9 @@ class ActivityRecorder:
     def add_reply(
         self, caller: Caller, handshake_name: str, tool: str, response: Struct, result: dict[str, Any]
     ) -> None:
-        """Record a reply before it is sent, so that a store that echoes it finds it recorded. Never raises."""
+        """Record a reply before sending it, so that a store that echoes it is detected. Never raises."""
         client, has_key = name_client(caller.actor, handshake_name), caller.grant.key is not None
-        # A caller with an API key need not be one of this machine's clients.
+        # A caller with an API key may be on another machine.
         self._record.mark("used", caller.actor if has_key else client)
         if not self._connection.keeps:
             self._record.mark("remote", caller.actor)
@@ -93,10 +93,10 @@ class ActivityRecorder:
 
 
 def _list_changed(response: Struct) -> list[FactRef]:
-    """The facts that a call stored, revised, retracted or pinned, and those that it ended."""
+    """Return the facts that a call stored, revised, retracted, pinned or replaced."""
     if isinstance(response, StoredFacts):
         return [ref for fact in response.facts for ref in _list_changed(fact)]
-    if isinstance(response, Episode):  # only `episode record` answers with a single one
+    if isinstance(response, Episode):  # only `episode record` returns a single episode
         return [FactRef(response.id)]
     if not isinstance(response, ChangedFact):
         return []
@@ -107,27 +107,27 @@ def _list_changed(response: Struct) -> list[FactRef]:
 def _list_shown(response: Struct, result: dict[str, Any]) -> list[FactRef]:
     if isinstance(response, Briefing):
         return [refer_to(fact) for fact in response.facts]
-    found: dict[str, FactRef] = {}
-    _collect_facts(response, found)
-    # A reply that was cut to its budget lacks some facts of the response.
-    missing = {fact_id for fact_id in found if fact_id[_SHORT_ID] not in result["content"][0]["text"]}
+    refs: dict[str, FactRef] = {}
+    _collect_facts(response, refs)
+    # A reply that was truncated to its budget lacks some of the response's facts.
+    missing = {fact_id for fact_id in refs if fact_id[_SHORT_ID] not in result["content"][0]["text"]}
     if missing and "structuredContent" in result:
         structured = msgspec.json.encode(result["structuredContent"]).decode()
         missing = {fact_id for fact_id in missing if fact_id not in structured}
-    return [ref for ref in found.values() if ref.id not in missing]
+    return [ref for ref in refs.values() if ref.id not in missing]
 
 
-def _collect_facts(value: object, found: dict[str, FactRef]) -> None:
-    """Add every fact that a response holds with its text, however deeply."""
+def _collect_facts(value: object, refs: dict[str, FactRef]) -> None:
+    """Add every fact whose text appears in a response, at any depth."""
     if isinstance(value, Fact):
-        known = found.get(value.id)
-        if known is None or known.revision < value.revision:
-            found[value.id] = refer_to(value)
+        previous = refs.get(value.id)
+        if previous is None or previous.revision < value.revision:
+            refs[value.id] = refer_to(value)
     elif isinstance(value, NearbyFact | ChainFact | SlotValue | CodeFact | Episode | WorkPattern):
-        found.setdefault(value.id, FactRef(value.id))
+        refs.setdefault(value.id, FactRef(value.id))
     for part in _list_parts(value):
         if part and not isinstance(part, (str, int, float)):
-            _collect_facts(part, found)
+            _collect_facts(part, refs)
 
 
 def _list_parts(value: object) -> Iterable[object]:

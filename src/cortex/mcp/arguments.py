@@ -1,4 +1,4 @@
-"""A tool's arguments as models send them: lists and objects as text, `null` and `""` for what they leave out."""
+"""Lenient decoding of tool arguments. Models send lists and objects as strings, and `null` or `""` for omissions."""
 
 from functools import cache
 from typing import Any
@@ -12,57 +12,57 @@ from cortex.ops.earlier_arguments import TEXT_VALUES_MAX, parse_json_text, trans
 from cortex.ops.invoke import decode
 from cortex.ops.operation import Operation, Request
 
-# Room for the note that says what was cut, and for a line or two.
+# Enough for the truncation note and a line or two.
 MCP_ASKED_TOKENS_MIN = 200
 
 _schema_of = cache(json_schema.of_request)
 
 
 def take_max_tokens(operation: Operation, arguments: dict[str, Any]) -> int | None:
-    """Remove and return `max_tokens`, which every tool takes. Recall keeps its own. Raises Invalid."""
+    """Remove and return `max_tokens`, which every tool accepts, unless the request has that field. Raises Invalid."""
     if "max_tokens" in operation.request.__struct_fields__:
         return None
-    if (given := arguments.pop("max_tokens", None)) in (None, ""):
+    if (value := arguments.pop("max_tokens", None)) in (None, ""):
         return None
     try:
-        tokens = msgspec.convert(given, int, strict=False)
+        tokens = msgspec.convert(value, int, strict=False)
     except msgspec.ValidationError:
-        raise Invalid("max_tokens is not a whole number", f"give at least {MCP_ASKED_TOKENS_MIN}") from None
+        raise Invalid("max_tokens is not an integer", f"use {MCP_ASKED_TOKENS_MIN} or more") from None
     if tokens < MCP_ASKED_TOKENS_MIN:
-        raise Invalid(f"max_tokens is {tokens}", f"give at least {MCP_ASKED_TOKENS_MIN}")
+        raise Invalid(f"max_tokens is too small: {tokens}", f"use {MCP_ASKED_TOKENS_MIN} or more")
     return tokens
 
 
 def decode_arguments(operation: Operation, arguments: dict[str, Any], tool_name: str) -> Request[Any]:
-    """The request of a call: with `batch`, one of another operation. Raises Invalid, TooLarge."""
+    """Decode a call's request. With `batch`, it belongs to another operation. Raises Invalid or TooLarge."""
     assert operation.mcp is not None
     repair = _ArgumentRepair()
-    given = repair.fields(arguments, _schema_of(operation.request))
+    repaired = repair.fields(arguments, _schema_of(operation.request))
     for name in operation.mcp.hidden:
-        if name in given:
-            raise Invalid(f"{operation.tool_name} takes no {name}", "leave it out")
-    meant, given = translate_arguments(operation, given)
-    if meant is not operation:
-        given = repair.fields(given, _schema_of(meant.request))
-    return decode(meant, given, lax=True, caller=tool_name)
+        if name in repaired:
+            raise Invalid(f"{operation.tool_name} does not accept {name}", "leave it out")
+    target, repaired = translate_arguments(operation, repaired)
+    if target is not operation:
+        repaired = repair.fields(repaired, _schema_of(target.request))
+    return decode(target, repaired, lax=True, caller=tool_name)
 
 
 class _ArgumentRepair:
-    """Brings the arguments of one call into the form of their schema, and bounds what their texts expand to."""
+    """A converter of one call's arguments to their schema's types. It limits the values that strings expand to."""
 
     def __init__(self) -> None:
         self._values = 0
 
-    def fields(self, given: dict[str, Any], schema: Schema) -> dict[str, Any]:
-        """An object without its empty optional fields. Unknown ones stay, so that decoding names them."""
-        repaired = dict(given)
-        for name in given.keys() & schema["properties"].keys():
-            repaired[name] = self._value(name, given[name], schema["properties"][name])
+    def fields(self, values: dict[str, Any], schema: Schema) -> dict[str, Any]:
+        """Repair an object and drop its empty optional fields. Unknown fields stay, so that decoding reports them."""
+        repaired = dict(values)
+        for name in values.keys() & schema["properties"].keys():
+            repaired[name] = self._repair_value(name, values[name], schema["properties"][name])
             if repaired[name] in (None, "") and name not in schema["required"]:
                 del repaired[name]
         return repaired
 
-    def _value(self, name: str, value: object, schema: Schema) -> object:
+    def _repair_value(self, name: str, value: object, schema: Schema) -> object:
         if isinstance(value, str) and schema.get("type") in ("array", "object"):
             value = self._parse(name, value.strip(), schema)
         if isinstance(value, str) and schema.get("type") == "integer" and value[1:].isdigit():
@@ -70,7 +70,7 @@ class _ArgumentRepair:
         if isinstance(value, dict) and "properties" in schema:
             return self.fields(value, schema)
         if isinstance(value, list) and "properties" in schema.get("items", ()):
-            return [self._value(f"{name}[{number}]", item, schema["items"]) for number, item in enumerate(value)]
+            return [self._repair_value(f"{name}[{number}]", item, schema["items"]) for number, item in enumerate(value)]
         return value
 
     def _parse(self, name: str, text: str, schema: Schema) -> object:

@@ -1,4 +1,4 @@
-"""Batches of JSON-RPC messages, which only version 2025-03-26 has: a list in, a list of answers out."""
+"""JSON-RPC batches, which only protocol version 2025-03-26 supports."""
 
 import re
 from collections.abc import Awaitable, Callable
@@ -20,14 +20,13 @@ _LIST = re.compile(rb"\s*\[")
 
 @dataclass
 class MessageBatch:
-    """The messages of a batch that are to be served, and the answers so far, refusals among them."""
+    """The messages of a batch that remain to be served, and the responses so far, including errors."""
 
     messages: list[JSONRPCMessage] = field(default_factory=list)
     answers: list[JSONRPCMessage] = field(default_factory=list)
 
     @property
     def request_ids(self) -> list[RequestId]:
-        """The ids of the requests to be served."""
         return [message.id for message in self.messages if isinstance(message, JSONRPCRequest)]
 
     def refuse(self, request_id: RequestId, error: CortexError) -> None:
@@ -38,17 +37,17 @@ class MessageBatch:
 
 
 def read_message_or_batch(data: bytes) -> JSONRPCMessage | MessageBatch:
-    """What a client sent. Raises NotAMessage; a bad message within a batch is refused alone."""
+    """Parse a message or a batch. Raises NotAMessage, but an invalid message in a batch fails on its own."""
     if not _LIST.match(data):
         return jsonrpc.read(data)
     jsonrpc.check(data)
     try:
         parts = msgspec.json.decode(data, type=list[msgspec.Raw])
     except (msgspec.DecodeError, RecursionError):
-        raise jsonrpc.NotAMessage(PARSE_ERROR, "this is not JSON") from None
+        raise jsonrpc.NotAMessage(PARSE_ERROR, "the message is not valid JSON") from None
     if not 0 < len(parts) <= MCP_BATCH_MESSAGES_MAX:
-        found = f"the batch has {len(parts)} messages: send 1 to {MCP_BATCH_MESSAGES_MAX}"
-        raise jsonrpc.NotAMessage(INVALID_REQUEST, found)
+        problem = f"the batch has {len(parts)} messages: send 1 to {MCP_BATCH_MESSAGES_MAX}"
+        raise jsonrpc.NotAMessage(INVALID_REQUEST, problem)
     batch = MessageBatch()
     for part in parts:
         try:
@@ -59,7 +58,7 @@ def read_message_or_batch(data: bytes) -> JSONRPCMessage | MessageBatch:
 
 
 def apply_rate_limit(sent: JSONRPCMessage | MessageBatch, admit: Callable[[], None]) -> None:
-    """Count each request of a batch against its key's rate. The first was counted when the batch arrived."""
+    """Count each request of a batch against its API key's rate limit. The first was counted on arrival."""
     if isinstance(sent, MessageBatch):
         for request_id in sent.request_ids[1:]:
             try:
@@ -69,7 +68,7 @@ def apply_rate_limit(sent: JSONRPCMessage | MessageBatch, admit: Callable[[], No
 
 
 def refuse_all(error: CortexError, sent: JSONRPCMessage | MessageBatch | None) -> jsonrpc.Outgoing:
-    """The answer that refuses a message, or every request of a batch."""
+    """Return the error response for a message, or for every request of a batch."""
     if not isinstance(sent, MessageBatch):
         return jsonrpc.refusal(error, sent)
     for request_id in sent.request_ids:
@@ -79,7 +78,7 @@ def refuse_all(error: CortexError, sent: JSONRPCMessage | MessageBatch | None) -
 
 def _add(batch: MessageBatch, message: JSONRPCMessage) -> None:
     if isinstance(message, JSONRPCRequest) and message.method == "initialize":
-        batch.answers.append(jsonrpc.refusal(Invalid("initialize is in a batch", "send it alone"), message))
+        batch.answers.append(jsonrpc.refusal(Invalid("initialize cannot be part of a batch", "send it alone"), message))
     elif isinstance(message, JSONRPCRequest) and message.id in batch.request_ids:
         batch.answers.append(jsonrpc.refusal(jsonrpc.id_in_use(message.id), message))
     else:

@@ -1,4 +1,4 @@
-"""One tool call: arguments in, text and for programs structured content out, each within the token budget."""
+"""Execution of one tool call. It returns text, plus structured content for programs, each within the token budget."""
 
 import logging
 from collections.abc import Mapping
@@ -25,10 +25,11 @@ from cortex.ops.facts.write import StoredFacts
 from cortex.ops.operation import Operation, Request
 
 MCP_NOTE_TOKENS = 80
-# Left free for what a host puts round a result: Gemini CLI adds two tags, Codex the time that the call took.
+# Reserved for a client's additions to a result: Gemini CLI adds two tags, and Codex adds the call's duration.
 MCP_HOST_TOKENS = 24
 
-# Structured content repeats a briefing's text, with quotation marks escaped, beside the fields of its facts.
+# Structured content has a briefing's escaped text plus its facts' fields, so the text gets only this share of the
+# budget.
 _BRIEFING_SHARE = (3, 4)
 _PAGE_ATTEMPTS_MAX = 4
 
@@ -37,8 +38,8 @@ logger = logging.getLogger("cortex.mcp.calls")
 _recent = ResultCache()
 
 
-class _Form(Struct, frozen=True):
-    """The budget of a result, whether it has structured content, and how much of the budget its text leaves free."""
+class _ResultFormat(Struct, frozen=True):
+    """A result's token budget, whether it has structured content, and the tokens that its text must leave unused."""
 
     tokens: int
     structured: bool
@@ -48,164 +49,177 @@ class _Form(Struct, frozen=True):
 async def call(
     session: ClientSession, offered: Mapping[str, Operation], calling: Calling, params: CallToolRequestParams
 ) -> dict[str, Any]:
-    """Run the tool that `params` name. Unknown names are protocol errors, all other failures are results."""
-    called = tools.called_name(params.name)
-    operation = offered.get(called) or tools.find_unlisted(called)
+    """Run the tool that `params` names. An unknown tool is a protocol error, and other failures are error results."""
+    tool_name = tools.called_name(params.name)
+    operation = offered.get(tool_name) or tools.find_unlisted(tool_name)
     if operation is None:
         names = ", ".join(lists.listed_name(name, session.settings) for name in offered)
-        raise MCPError(code=INVALID_PARAMS, message=f"Unknown tool: {params.name[:100]!r}. There are: {names}")
+        raise MCPError(code=INVALID_PARAMS, message=f"Unknown tool: {params.name[:100]!r}. Available tools: {names}")
     name = lists.listed_name(operation.tool_name, session.settings)
     try:
-        given = dict(params.arguments or {})
-        form = _form_of_call(session, calling, arguments.take_max_tokens(operation, given))
-        return await _answer(session, calling, operation, arguments.decode_arguments(operation, given, name), form)
+        values = dict(params.arguments or {})
+        form = _choose_format(session, calling, arguments.take_max_tokens(operation, values))
+        return await _answer(session, calling, operation, arguments.decode_arguments(operation, values, name), form)
     except CortexError as error:
-        return _failed(redact.error(error, session.settings))
+        return _build_error_result(redact.error(error, session.settings))
     except (MCPError, roots.RootsNeeded):
         raise
-    except Exception:  # whatever an operation raises is logged here, and the client told that it failed
+    except Exception:  # log the details, and tell the client only that the call failed
         logger.exception("the tool %s failed", operation.tool_name)
-        return _failed(Internal(f"{operation.tool_name} failed", "the server's log on standard error has the details"))
+        return _build_error_result(
+            Internal(f"{operation.tool_name} failed", "the server's log on standard error has the details")
+        )
 
 
 async def result_text(session: ClientSession, calling: Calling, request: Request[Any]) -> str:
-    """The text of a request's result, for what shows no structured content."""
-    form = _Form(session.settings.mcp_result_tokens, structured=False)
+    """Run a request and return only the text of its result."""
+    form = _ResultFormat(session.settings.mcp_result_tokens, structured=False)
     result = await _answer(session, calling, BY_REQUEST[type(request)], request, form)
     return str(result["content"][0]["text"])
 
 
 async def _answer(
-    session: ClientSession, calling: Calling, tool: Operation, request: Request[Any], form: _Form
+    session: ClientSession, calling: Calling, tool: Operation, request: Request[Any], form: _ResultFormat
 ) -> dict[str, Any]:
-    """Run a request and make its result. A notice about the project follows the text, within the budget."""
-    response = await _run(session, calling, _bounded(request, session, form))
+    """Run a request and build its result. A notice about the project may follow the text, within the budget."""
+    response = await _run(session, calling, _cap_briefing_budget(request, session, form))
     notice = session.resolver.tracker.take_notice()
     if notice is None and not form.structured:
         notice = project_notice.describe_named_project(request, response)
     if notice is not None:
         form = structs.replace(form, reserved=form.reserved + token_count.count(f"\n{notice}"))
         if isinstance(response, Briefing):
-            response = await _run(session, calling, _bounded(request, session, form))
+            response = await _run(session, calling, _cap_briefing_budget(request, session, form))
     if form.structured and isinstance(response, StoredFacts) and tool.response is not StoredFacts:
-        result = await _batch_result(session, calling, request, response, form)
+        result = await _build_batch_result(session, calling, request, response, form)
     else:
-        result = await _result(session, calling, request, response, form)
+        result = await _build_result(session, calling, request, response, form)
     if notice is not None:
         result = result | {"content": [{"type": "text", "text": f"{result['content'][0]['text']}\n{notice}"}]}
     session.record_reply(calling, tool.tool_name, response, result)
     return result
 
 
-def _form_of_call(session: ClientSession, calling: Calling, max_tokens: int | None) -> _Form:
-    most, structured = session.settings.mcp_result_tokens, session.gets_structured(calling)
-    return _Form(min(max_tokens or most, most), structured, reserved=0 if structured else MCP_HOST_TOKENS)
+def _choose_format(session: ClientSession, calling: Calling, max_tokens: int | None) -> _ResultFormat:
+    tokens_max, structured = session.settings.mcp_result_tokens, session.gets_structured(calling)
+    return _ResultFormat(
+        min(max_tokens or tokens_max, tokens_max), structured, reserved=0 if structured else MCP_HOST_TOKENS
+    )
 
 
 async def _run(session: ClientSession, calling: Calling, request: Request[Any]) -> Struct:
     return redact.response(await session.run(calling, request))
 
 
-async def _batch_result(
-    session: ClientSession, calling: Calling, request: Request[Any], stored: StoredFacts, form: _Form
+async def _build_batch_result(
+    session: ClientSession, calling: Calling, request: Request[Any], stored: StoredFacts, form: _ResultFormat
 ) -> dict[str, Any]:
-    """The result of `cortex_store` with `batch`. Its output schema promises one fact, so the first stands on top."""
+    """Build the result of `cortex_store` with `batch`. The output schema is for one fact, so the first is on top."""
     half = structs.replace(form, tokens=form.tokens // 2)
-    first = await _result(session, calling, request, stored.facts[0], half)
-    whole = await _result(session, calling, request, stored, half)
-    return whole | {"structuredContent": first["structuredContent"] | whole["structuredContent"]}
+    first = await _build_result(session, calling, request, stored.facts[0], half)
+    batch = await _build_result(session, calling, request, stored, half)
+    return batch | {"structuredContent": first["structuredContent"] | batch["structuredContent"]}
 
 
-def _failed(error: CortexError) -> dict[str, Any]:
+def _build_error_result(error: CortexError) -> dict[str, Any]:
     return {"content": [{"type": "text", "text": error_text(error)}], "isError": True, "resultType": "complete"}
 
 
-def _bounded(request: Request[Any], session: ClientSession, form: _Form) -> Request[Any]:
-    """The request with a briefing's budget held within that of one result."""
+def _cap_briefing_budget(request: Request[Any], session: ClientSession, form: _ResultFormat) -> Request[Any]:
+    """Limit a briefing's token budget to that of one result."""
     if "max_tokens" not in request.__struct_fields__:
         return request
-    share, of = _BRIEFING_SHARE if form.structured else (1, 1)
-    asked = getattr(request, "max_tokens") or session.settings.recall_tokens  # noqa: B009 - not every request has it
-    most = max(limits.RECALL_TOKENS_MIN, min(asked, form.tokens * share // of) - form.reserved)
-    return structs.replace(request, max_tokens=most) if asked > most else request
+    share, total = _BRIEFING_SHARE if form.structured else (1, 1)
+    requested = getattr(request, "max_tokens") or session.settings.recall_tokens  # noqa: B009 - not every request has it
+    tokens_max = max(limits.RECALL_TOKENS_MIN, min(requested, form.tokens * share // total) - form.reserved)
+    return structs.replace(request, max_tokens=tokens_max) if requested > tokens_max else request
 
 
-async def _result(
-    session: ClientSession, calling: Calling, request: Request[Any], response: Struct, form: _Form
+async def _build_result(
+    session: ClientSession, calling: Calling, request: Request[Any], response: Struct, form: _ResultFormat
 ) -> dict[str, Any]:
-    at, most = times.now(), form.tokens - form.reserved
+    at, tokens_max = times.now(), form.tokens - form.reserved
     now, second = times.parse(at), at[: len("2026-03-01T09:00:00")]
-    key = _recent.key(response, most, structured=form.structured)
-    if (known := _recent.get(key, second)) is not None:
-        return known
+    key = _recent.key(response, tokens_max, structured=form.structured)
+    if (cached := _recent.get(key, second)) is not None:
+        return cached
     if output := BY_REQUEST[type(request)].output:
         response = output.shorten(response, lambda part: _fits(part, now, form))
     fitted = _fit(response, now, form)
     if fitted.whole:
-        result = _told(fitted.response, text.render(fitted.response, now), form)
+        result = _pack_result(fitted.response, text.render(fitted.response, now), form)
         _recent.put(key, second, result)
         return result
     for _ in range(_PAGE_ATTEMPTS_MAX):
-        kept = _kept_of_page(BY_REQUEST[type(request)], request, fitted)
-        if kept is None:
+        page_size = _choose_page_size(BY_REQUEST[type(request)], request, fitted)
+        if page_size is None:
             break
-        # The cursor of a page stands behind its last item, so a shorter page has to be read as one.
-        request = structs.replace(request, limit=kept)
+        # A page's cursor points after its last item, so a shorter page must be fetched again.
+        request = structs.replace(request, limit=page_size)
         fitted = _fit(await _run(session, calling, request), now, form)
-    shown = text.render(fitted.response, now)
+    rendered = text.render(fitted.response, now)
     if not fitted.whole and not isinstance(fitted.response, Briefing):
-        shown = _noted(shown, _note(session, fitted, response, form.tokens), most)
-    return _told(fitted.response, shown, form)
+        rendered = _append_note(rendered, _describe_truncation(session, fitted, response, form.tokens), tokens_max)
+    return _pack_result(fitted.response, rendered, form)
 
 
-def _told(response: Struct, shown: str, form: _Form) -> dict[str, Any]:
+def _pack_result(response: Struct, rendered: str, form: _ResultFormat) -> dict[str, Any]:
     return {
-        "content": [{"type": "text", "text": shown}],
+        "content": [{"type": "text", "text": rendered}],
         **({"structuredContent": json_schema.plain(response)} if form.structured else {}),
         "isError": False,
-        "resultType": "complete",  # asked for by the newest protocol; the SDK leaves it out of the others
+        "resultType": "complete",  # required by the newest protocol version; the SDK omits it for older ones
     }
 
 
-def _fit(response: Struct, now: datetime, form: _Form) -> token_budget.TruncatedResponse:
+def _fit(response: Struct, now: datetime, form: _ResultFormat) -> token_budget.TruncatedResponse:
     def fits(part: Struct) -> bool:
         return _fits(part, now, form, 0 if part is response else MCP_NOTE_TOKENS)
 
     return token_budget.fit(response, fits, form.tokens - form.reserved)
 
 
-def _fits(response: Struct, now: datetime, form: _Form, note_tokens: int = 0) -> bool:
-    most = form.tokens - form.reserved
-    if form.structured and not token_budget.within(msgspec.json.encode(json_schema.plain(response)).decode(), most):
+def _fits(response: Struct, now: datetime, form: _ResultFormat, note_tokens: int = 0) -> bool:
+    tokens_max = form.tokens - form.reserved
+    if form.structured and not token_budget.within(
+        msgspec.json.encode(json_schema.plain(response)).decode(), tokens_max
+    ):
         return False
-    return token_budget.within(text.render(response, now), most - note_tokens)
+    return token_budget.within(text.render(response, now), tokens_max - note_tokens)
 
 
-def _kept_of_page(operation: Operation, request: Request[Any], fitted: token_budget.TruncatedResponse) -> int | None:
-    """How many items a page that was cut should have; None where there is no page, or nothing was cut off it."""
+def _choose_page_size(
+    operation: Operation, request: Request[Any], fitted: token_budget.TruncatedResponse
+) -> int | None:
+    """Return the number of items that fit on a truncated page, or None if it is not a truncated page."""
     paged = operation.effect == "read" and "limit" in request.__struct_fields__
     if not paged or not fitted.shortened or "next" not in fitted.response.__struct_fields__:
         return None
     return max(1, fitted.shortened[0][1])
 
 
-def _note(session: ClientSession, fitted: token_budget.TruncatedResponse, response: Struct, most: int) -> str:
-    """What is missing and how to get it."""
+def _describe_truncation(
+    session: ClientSession, fitted: token_budget.TruncatedResponse, response: Struct, tokens_max: int
+) -> str:
+    """Return a note that says what was cut and how to get it."""
     show = lists.listed_name("cortex_show", session.settings)
-    said = [f"{kept} of {had} {name} shown; ask for fewer or narrower." for name, kept, had in fitted.shortened]
+    sentences = [
+        f"{shown} of {total} {name} shown; request fewer, or narrow the query."
+        for name, shown, total in fitted.shortened
+    ]
     if isinstance(response, Fact) and fitted.abridged:
-        said.append(
-            f"The text is abridged: it has {len(response.content)} characters. "
-            f"On the command line `cortex show {response.id}` prints it whole."
+        sentences.append(
+            f"The text is abridged: it has {len(response.content)} characters. On the command line, `cortex show "
+            f"{response.id}` prints all of it."
         )
     elif fitted.abridged:
-        said.append(f"Long texts are abridged, ending in …; `{show}` with an id shows one fact.")
-    return f"(Cut to {most} tokens. {' '.join(said)})"
+        sentences.append(f"Long texts are abridged, ending in …; `{show}` with an id shows one fact.")
+    return f"(Cut to {tokens_max} tokens. {' '.join(sentences)})"
 
 
-def _noted(shown: str, note: str, most: int) -> str:
-    """The text with the note, by whole lines within `most` tokens: a line cut in two would leave its quotation open."""
-    lines = shown.split("\n")
-    while lines and not token_budget.within("\n".join([*lines, note]), most):
+def _append_note(rendered: str, note: str, tokens_max: int) -> str:
+    """Append the note, dropping whole lines to fit `tokens_max`. A partial line would leave its quotes open."""
+    lines = rendered.split("\n")
+    while lines and not token_budget.within("\n".join([*lines, note]), tokens_max):
         lines.pop()
     return "\n".join([*lines, note])

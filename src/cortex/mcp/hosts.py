@@ -1,17 +1,18 @@
-"""Which clients get structured content beside the text of a result.
+"""The choice of which clients get structured content in addition to a result's text.
 
-Hosts hand it to their model instead of the text or in addition, at two to four times the tokens. Any other client may
-be a program that reads it. Standard library only: the first tool list is answered before the SDK is loaded.
+Known agent clients pass it to their model instead of the text or with it, at two to four times the tokens. Any other
+client may be a program that reads it. This module uses only the standard library, because the first tool list is sent
+before the SDK is loaded.
 """
 
 import re
 
 from cortex.settings import Settings
 
-# In the `_meta` of a request: `true` asks for structured content, whatever the client's name and the setting.
+# A key in a request's `_meta`. `true` asks for structured content, regardless of the client's name and the setting.
 STRUCTURED_META = "cortex/structured"
 
-# `clientInfo.name` in lower case, with a dash for anything but letters and digits.
+# `clientInfo.name` in lowercase, with a dash for anything except letters and digits.
 _HOSTS = frozenset({
     "antigravity-client", "claude-ai", "claude-code", "claude-desktop", "cline", "code-oss", "codex",
     "codex-mcp-client", "cursor", "cursor-vscode", "gemini-cli", "gemini-cli-mcp-client", "github-copilot-developer",
@@ -23,9 +24,9 @@ _SEPARATORS = re.compile(r"[^a-z0-9]+")
 
 
 def gets_structured(settings: Settings, client_name: str) -> bool:
-    """Whether a client gets output schemas and structured content."""
+    """Check whether a client gets output schemas and structured content."""
     if settings.mcp_structured != "auto":
         return settings.mcp_structured == "on"
-    # A bridge may add itself in brackets: "claude-ai (via mcp-remote 0.1.29)".
+    # A bridge may append its own name in parentheses: "claude-ai (via mcp-remote 0.1.29)".
     name = client_name[:_NAME_CHARS_MAX].partition("(")[0].lower()
     return _SEPARATORS.sub("-", name).strip("-") not in _HOSTS

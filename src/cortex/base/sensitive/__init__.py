@@ -1,1 +1,1 @@
-"""What should not be remembered: credentials and personal data, found in texts by their form."""
+"""Pattern-based detection of credentials and personal data, which should not be stored."""

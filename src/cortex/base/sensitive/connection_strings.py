@@ -1,4 +1,4 @@
-"""Passwords in connection strings. Their position says what they are, so letters alone or digits alone count too."""
+"""Passwords in connection strings. The position identifies them, so all-letter and all-digit values count too."""
 
 from collections.abc import Iterator
 
@@ -9,7 +9,7 @@ from cortex.base.sensitive.password_words import ORDINARY_WORDS
 
 _NEIGHBOUR_CHARS_MAX = 120
 
-# People leave `@`, `#`, `?` and `/` in a password unescaped. A port before a path is not one.
+# People leave `@`, `#`, `?` and `/` unescaped in passwords. A port followed by a path is not a password.
 _URL = compile_lazily(
     r"://(?P<user>[^\s:/?#\"'<>\[]{0,128}+):(?![0-9]{0,5}[/?#,]|(?:port|[$%{][^\s/@]{1,32})/)"
     r"(?P<password>(?:[^\s@\"'<>:]|:(?!//)|(?!)){1,256}+(?:@[^\s@/?,;\"'<>]{0,64}+(?=@)|(?!)){0,3}+)@[\w\[]"
@@ -21,12 +21,12 @@ _WITHOUT_SCHEME = compile_lazily(
     r"(?<![^\s\"'`=(])(?!mailto:|sips?:)(?P<user>[\w.-]{1,64}+):(?P<password>[^\s:/@\"'`]{3,128}+)"
     r"@(?!sha[0-9])[\w.-]{1,128}+:[0-9]{2,5}\b"
 )
-# ODBC, ADO.NET, JDBC and libpq: pairs of a key and a value.
+# The key=value pairs of ODBC, ADO.NET, JDBC and libpq.
 _PASSWORD_PAIR = compile_lazily(
     r"(?:password|pwd)=(?:(?<=pwd=)\{(?P<braced>[^{}\n\"]{4,128}+)\}|'(?P<quoted>[^'\n]{4,128}+)'"
     r"|(?P<plain>(?:[^\s;&,\"'`\\]|[&,](?![\w.]{1,32}=|\s)|(?!)){4,128}+))"
 )
-# Arguments in code differ from these by their commas.
+# Another pair of a connection string. Keyword arguments in code do not match, because commas separate them.
 _OTHER_PAIR = compile_lazily(
     r"\b(?:server|host|data source|database|dbname|uid|user(?: id|name)?)=[^\s;&,()]{1,64}+(?:[;&]| \w{1,16}=)"
     r"|:[0-9]{4,5},password="
@@ -34,7 +34,7 @@ _OTHER_PAIR = compile_lazily(
 
 
 def find_passwords(text: str, lowered: str) -> Iterator[Match]:
-    """The passwords of the connection strings in a text; `lowered` is the text in lower case."""
+    """Yield the passwords of the connection strings in a text. `lowered` is the text in lowercase."""
     if "@" in text:
         for kind, pattern in (("password in a URL", _URL), ("password", _ORACLE), ("password", _WITHOUT_SCHEME)):
             for login in pattern().finditer(text):
@@ -52,7 +52,7 @@ def _find_in_pairs(text: str, lowered: str) -> Iterator[Match]:
             continue
         before = lowered[max(0, start - _NEIGHBOUR_CHARS_MAX) : start]
         after = lowered[end : end + _NEIGHBOUR_CHARS_MAX]
-        # `user=postgres password=postgres` is a default that everybody knows.
+        # `user=postgres password=postgres` is a well-known default.
         is_default = value.lower() in ORDINARY_WORDS or f"={value.lower()}" in before
         if not is_default and _OTHER_PAIR().search(before + after):
             yield Match("password", start, end)

@@ -1,11 +1,10 @@
-"""Keys, tokens, private keys and passwords in a text, found by their form.
+"""Pattern-based detection of keys, tokens, private keys and passwords.
 
-This runs for every fact that is stored, so most texts are let through by two cheap looks: whether there is a long word,
-and whether there is a name such as `password`. The time grows with the text, whatever is in it: repeats are bounded, or
-never give back what they took.
+This runs for every stored fact, so two cheap checks clear most texts: one for a long word, and one for a name such as
+`password`. The time is linear for any input, because every repeat in the patterns is bounded or possessive.
 
-The library detect-secrets (1.5.0, Apache-2.0) was tried first. It takes milliseconds for one sentence, minutes for a
-page that repeats one word, and brings an HTTP client.
+The detect-secrets library (1.5.0, Apache-2.0) is not used. It takes milliseconds for one sentence and minutes for a
+page that repeats one word, and it depends on an HTTP client.
 """
 
 import re
@@ -18,26 +17,28 @@ from cortex.base.sensitive.password_words import TOPIC_WORDS
 from cortex.base.sensitive.token_formats import kind_of, pattern
 
 _WORD_CHARS_MIN = 20
-# Longer runs are data, such as a picture.
+# Longer runs of characters are data, such as an image.
 _RANDOM_CHARS_MAX = 256
-# How often a run changes between words, capitals and digits. Random ones do so at every second character, names rarely.
+# The share of characters at which a run switches between words, capitals and digits. Random strings switch at every
+# second character, and names rarely.
 _TURNS_MIN = 0.36
 _CASE_LETTERS_MIN = 3
 _HEADER_CHARS_MAX = 400
 _DISTINCT_CHARS_MIN = 10
 
-# With every character but white space masked, a long word is a substring: three times as quick as splitting.
+# Once all characters except white space are masked, a substring search finds a long word. That is three times as fast
+# as splitting.
 _MASK_WORDS = bytes(code if chr(code).isspace() else ord("x") for code in range(256))
 _LONG_RUN = b"x" * _WORD_CHARS_MIN
-_LONG = compile_lazily(rf"(?<!\S)\S{{{_WORD_CHARS_MIN},}}+")
-# An address is passed over whole: what stands there is rarely secret, however random. It names a document, a commit.
+_LONG_WORD = compile_lazily(rf"(?<!\S)\S{{{_WORD_CHARS_MIN},}}+")
+# URLs are skipped. Their random parts usually identify a document or a commit, and are rarely secret.
 _RUN = compile_lazily(r"://[^\s\"'`<>]*+|(?<![A-Za-z0-9+/_-])(?P<run>[A-Za-z0-9+/_-]{24,}+)")
-# Runs that are random and public: hashes in base64, public keys, IPFS, and ids of what services keep.
+# Runs that are random but public: base64 hashes, public keys, IPFS ids, and the object ids of web services.
 _PUBLIC = compile_lazily(
     r"sha[0-9]|AAAA|Qm[1-9A-HJ-NP-Za-km-z]{44}\Z"
     r"|(?:msg|toolu|req|resp|run|thread|asst|chatcmpl|pi|ch|cs|cus|sub|in|prod|price|evt|acct|seti)[_-]"
 )
-# Labels of what is random and no secret. The id of a session is one.
+# Labels of values that are random but not secret. Session ids are left out, because they are secret.
 _PUBLIC_LABEL = compile_lazily(
     r"(?:\b(?:(?:sha|md|blake)[\w-]{1,6}|h1)[:=]"
     r"|(?:(?:node|request|trace|message|document|file|folder|object|event|order|build|version)[ _-]?id|etag|checksum)"
@@ -49,10 +50,10 @@ _LABEL_CHARS_MAX = 20
 _PRIVATE = compile_lazily(r"-----BEGIN (?:[A-Z0-9]{1,12} ){0,3}PRIVATE KEY(?: BLOCK)?-----")
 _BODY = compile_lazily(r"[A-Za-z0-9+/]{24}")
 
-# Where commands and files take a password without naming it, or name it without a sign between.
-_TAKER_WORDS = ("curl ", "mysql", "mariadb ", "sshpass ", "machine ", "redis-cli ", "@tcp(", "@unix(")
-_TAKERS = compile_lazily(r"\b(?:curl|mysql(?:dump|admin)?|mariadb|sshpass|machine|redis-cli)(?= )|@(?:tcp|unix)\(")
-_TAKEN = compile_lazily(
+# Commands and files that take a password without a name such as `password`, or without `=` or `:` after the name.
+_COMMAND_WORDS = ("curl ", "mysql", "mariadb ", "sshpass ", "machine ", "redis-cli ", "@tcp(", "@unix(")
+_COMMANDS = compile_lazily(r"\b(?:curl|mysql(?:dump|admin)?|mariadb|sshpass|machine|redis-cli)(?= )|@(?:tcp|unix)\(")
+_COMMAND_PASSWORD = compile_lazily(
     r"curl [^\n|;]{0,200}?(?<= )(?:-u|--user)[ =]?[\"']?[^\s:\"']{1,64}+:(?P<login>[^\s\"'`;]{6,256}+)"
     r"|(?:mysql\w*|mariadb) (?:[^\n|;]{0,200}? )?-p[\"']?(?P<joined>[^\s\"'`;]{6,256}+)"
     r"|redis-cli (?:[^\n|;]{0,200}? )?-a [\"']?(?P<redis>[^\s\"'`;]{6,256}+)"
@@ -61,7 +62,7 @@ _TAKEN = compile_lazily(
 )
 _BEFORE_ADDRESS = compile_lazily(r":(?P<password>[^\s:/\"'`]{6,256})\Z")
 
-# One of these is in each name: looking for them first is three times as quick.
+# Every name in `_NAME` contains one of these substrings. Checking them first is three times as fast.
 _NAME_PARTS = ("key", "pass", "token", "secret", "pwd", "credential", "authorization")
 _NAME = compile_lazily(
     "password|passwort|passwd|passphrase|passcode|pass(?![a-z_])|pwd|token|credential|authorization"
@@ -70,22 +71,22 @@ _NAME = compile_lazily(
         f"|{of}[ _-]?key" for of in ("api", "access", "account", "auth", "private", "signing", "encryption", "master")
     )
 )
-# What says that the value of a name follows.
-_SIGNS = (
+# The separators between a name and its value.
+_SEPARATORS = (
     # `DB_PASSWORD = "…"`, `"password": "…"`, `**Password:** …`
     r"[\w-]{0,32}+\\?[\"'`\]*]{0,2}[ \t]{0,4}+(?:=>|:=|=|:(?:\*\*)?)",
-    # Alone on the next line.
+    # The value is alone on the next line.
     r"(?:\*\*)?:(?:\*\*)?[ \t]{0,4}+(?:\r?\n|\\n|(?!)){1,2}+[ \t]{0,16}+(?!\S{0,256}+[ \t]{1,4}+\S)",
-    # Alone in the next cell of a table.
+    # The value is alone in the next cell of a table.
     r"[ \t]{0,64}+\|(?=[ \t]{0,64}+[^\s|]{6,256}+[ \t]{0,64}+\|)",
     # `<password>…</password>`
     r">(?=[^\s<]{6,256}+</)",
     # `--password …`
     r"(?:(?<=--pass)|(?<=-password)|(?<=-passphrase))[ \t]",
 )
-# Behind its name: after a sign; in words, as in `the password of the database is …`; or at once.
+# The value follows its name after a separator, after words (`the password of the database is …`), or directly.
 _VALUE = compile_lazily(
-    rf"(?:(?P<sign>{'|'.join(_SIGNS)})"
+    rf"(?:(?P<sign>{'|'.join(_SEPARATORS)})"
     r"|(?P<told>(?! removed\])[^.:;=\"'`\n]{0,48}? (?:is|was|to|now)(?: now)?:?)"
     r"(?=[ \t]{0,4}\S{0,64}(?:[0-9]|[a-z][A-Z]))"
     r"|(?P<bare>s?[ \t]))"
@@ -93,54 +94,54 @@ _VALUE = compile_lazily(
     r"(?P<value>(?(quote)(?:(?!(?P=quote))(?:\\\S|\S)|(?!)){6,256}+|[^\s\"'`\\,;]{6,256}+))",
     re.ASCII,
 )
-# Every value that is found has a digit, or letters in no order, or signs between them.
-_MADE_UP = compile_lazily(r"[0-9]|[a-z][A-Z]|[!#$%^&*?~|+]\w")
-# Without quotation marks, what ends a value though it may stand in one: `</password>`, `&next=`, `)` of code.
+# Every reportable value contains a digit, irregular capitals or an inner symbol.
+_SECRET_HINT = compile_lazily(r"[0-9]|[a-z][A-Z]|[!#$%^&*?~|+]\w")
+# These end an unquoted value, although a value could contain them: `</password>`, `&next=`, and `)` in code.
 _END = compile_lazily(r"</|&[\w.-]{1,32}=|(?<=\w)\)(?=[\s.|&)\]]|\Z)")
-# AWS says where secrets are: `arn:aws:secretsmanager:eu-west-1:123456789012:secret:NAME`.
-_ADDRESS = compile_lazily(r"\barn:[^\s\"']*secret\Z")
-_ADDRESS_CHARS_MAX = 100
+# An ARN only names a secret: `arn:aws:secretsmanager:eu-west-1:123456789012:secret:NAME`.
+_SECRET_ARN = compile_lazily(r"\barn:[^\s\"']*secret\Z")
+_ARN_CHARS_MAX = 100
 # A `page_token` names a position in a list.
 _PAGING = compile_lazily(r"(?:page|pagination|continuation|next)[ _-]?\Z")
 
 
 def find(text: str) -> tuple[Match, ...]:
-    """The credentials in a text, in their order, none within another."""
-    found: list[Match] = []
+    """Return the credentials in a text, in order and without overlaps."""
+    matches: list[Match] = []
     if _LONG_RUN in text.encode("ascii", "replace").translate(_MASK_WORDS):
-        for word in _LONG().finditer(text):
-            found += _in_word(text, *word.span())
+        for word in _LONG_WORD().finditer(text):
+            matches += _find_in_word(text, *word.span())
         if "PRIVATE KEY" in text:
-            found += _private_keys(text)
-    # The Turkish İ is the one capital whose lower case is two characters, which would move all positions.
+            matches += _find_private_keys(text)
+    # The Turkish İ is the only capital whose lowercase form has two characters, which would shift all offsets.
     lowered = text.replace("İ", "i").lower()
     if "@" in text or "=" in text:
-        found += connection_strings.find_passwords(text, lowered)
-    if _holds_any(lowered, _NAME_PARTS):
-        found += _named(text, lowered)
+        matches += connection_strings.find_passwords(text, lowered)
+    if _contains_any(lowered, _NAME_PARTS):
+        matches += _find_named_values(text, lowered)
     if password_sentences.mentions_password(lowered):
-        found += password_sentences.find_passwords(text, lowered)
-    if _holds_any(text, _TAKER_WORDS):
-        found += _taken(text)
-    return without_overlaps(found) if found else ()
+        matches += password_sentences.find_passwords(text, lowered)
+    if _contains_any(text, _COMMAND_WORDS):
+        matches += _find_in_commands(text)
+    return without_overlaps(matches) if matches else ()
 
 
-def _holds_any(text: str, parts: tuple[str, ...]) -> bool:
+def _contains_any(text: str, parts: tuple[str, ...]) -> bool:
     for part in parts:  # noqa: SIM110 - twice as quick as any(), and this runs for every text that is stored
         if part in text:
             return True
     return False
 
 
-def _in_word(text: str, start: int, end: int) -> Iterator[Match]:
+def _find_in_word(text: str, start: int, end: int) -> Iterator[Match]:
     for token in pattern().finditer(text, start, end):
-        # Not `ghp_xxxxxxxx`, nor the keys in the documentation of AWS.
+        # Skip placeholders such as `ghp_xxxxxxxx`, and the example keys in the AWS documentation.
         if len(set(token[0])) >= _DISTINCT_CHARS_MIN and "EXAMPLE" not in token[0]:
             yield Match(kind_of(text, token.start()), *token.span())
-    for found in _RUN().finditer(text, start, end):
-        run = found["run"]
-        if run and len(run) <= _RANDOM_CHARS_MAX and _is_random(run) and not _has_public_label(text, found.start()):
-            yield Match("random string", *found.span())
+    for candidate in _RUN().finditer(text, start, end):
+        run = candidate["run"]
+        if run and len(run) <= _RANDOM_CHARS_MAX and _is_random(run) and not _has_public_label(text, candidate.start()):
+            yield Match("random string", *candidate.span())
 
 
 def _is_random(run: str) -> bool:
@@ -159,7 +160,7 @@ def _has_public_label(text: str, start: int) -> bool:
     return _PUBLIC_LABEL().search(text[max(0, start - _LABEL_CHARS_MAX) : start]) is not None
 
 
-def _private_keys(text: str) -> Iterator[Match]:
+def _find_private_keys(text: str) -> Iterator[Match]:
     at = 0
     while header := _PRIVATE().search(text, at):
         at = header.end()
@@ -169,37 +170,41 @@ def _private_keys(text: str) -> Iterator[Match]:
             yield Match("private key", header.start(), at)
 
 
-def _taken(text: str) -> Iterator[Match]:
-    """Passwords in command lines, in `.netrc`, and in `user:password@tcp(host)`."""
-    for taker in _TAKERS().finditer(text):
-        if taker[0].startswith("@"):
-            given = _BEFORE_ADDRESS().search(text, max(0, taker.start() - 257), taker.start())
+def _find_in_commands(text: str) -> Iterator[Match]:
+    """Yield the passwords in command lines, in `.netrc`, and in `user:password@tcp(host)`."""
+    for command in _COMMANDS().finditer(text):
+        if command[0].startswith("@"):
+            password = _BEFORE_ADDRESS().search(text, max(0, command.start() - 257), command.start())
         else:
-            given = _TAKEN().match(text, taker.start())
-        if given is not None and given.lastgroup is not None and secret_values.is_password(given[given.lastgroup]):
-            yield Match("password", *given.span(given.lastgroup))
+            password = _COMMAND_PASSWORD().match(text, command.start())
+        if (
+            password is not None
+            and password.lastgroup is not None
+            and secret_values.is_password(password[password.lastgroup])
+        ):
+            yield Match("password", *password.span(password.lastgroup))
 
 
-def _named(text: str, lowered: str) -> Iterator[Match]:
+def _find_named_values(text: str, lowered: str) -> Iterator[Match]:
     first = _NAME().search(lowered)
-    if first is None or _MADE_UP().search(text, first.end()) is None:
+    if first is None or _SECRET_HINT().search(text, first.end()) is None:
         return
     for name in _NAME().finditer(lowered, first.start()):
-        given = _VALUE().match(text, name.end())
-        if given is None or (name[0] == "pass" and given["sign"] is None):  # tests pass, too
+        assignment = _VALUE().match(text, name.end())
+        if assignment is None or (name[0] == "pass" and assignment["sign"] is None):  # "pass" is also a verb
             continue
-        value = _whole(given)
+        value = _extract_value(assignment)
         kind = "password" if name[0].startswith(("pass", "pwd")) else "secret"
-        if _is_elsewhere(given, value) or _ADDRESS().search(
-            text, max(0, name.start() - _ADDRESS_CHARS_MAX), name.end()
+        if _is_reference(assignment, value) or _SECRET_ARN().search(
+            text, max(0, name.start() - _ARN_CHARS_MAX), name.end()
         ):
             continue
         if _is_page_token(name, value):
             continue
         if secret_values.is_password(value) and (
-            (kind == "password" and given["bare"] is None) or secret_values.is_key(value)
+            (kind == "password" and assignment["bare"] is None) or secret_values.is_key(value)
         ):
-            start = given.start("value")
+            start = assignment.start("value")
             yield Match(kind, start, start + len(value))
 
 
@@ -208,16 +213,16 @@ def _is_page_token(name: re.Match[str], value: str) -> bool:
     return paging is not None and name[0] == "token" and encoded_identifiers.is_identifier(value)
 
 
-def _whole(given: re.Match[str]) -> str:
-    """The value without what only follows it."""
-    value = given["value"]
-    return (value if given["quote"] is not None else _END().split(value, maxsplit=1)[0]).rstrip(".:!?")
+def _extract_value(assignment: re.Match[str]) -> str:
+    """Return the value without trailing punctuation or markup."""
+    value = assignment["value"]
+    return (value if assignment["quote"] is not None else _END().split(value, maxsplit=1)[0]).rstrip(".:!?")
 
 
-def _is_elsewhere(given: re.Match[str], value: str) -> bool:
-    """Whether words or code say where the secret is, instead of the secret."""
-    if given["told"] is not None:
-        is_topic = given["told"].split()[0] in TOPIC_WORDS and not secret_values.is_key(value)
+def _is_reference(assignment: re.Match[str], value: str) -> bool:
+    """Check whether the value only describes or refers to a secret, in words or in code."""
+    if assignment["told"] is not None:
+        is_topic = assignment["told"].split()[0] in TOPIC_WORDS and not secret_values.is_key(value)
         if is_topic or secret_values.is_technical_name(value):
             return True
-    return given["quote"] is None and secret_values.is_code(value)
+    return assignment["quote"] is None and secret_values.is_code(value)

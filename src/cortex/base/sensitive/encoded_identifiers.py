@@ -1,4 +1,4 @@
-"""Identifiers in base64, which look random and are no secret."""
+"""Detection of base64 identifiers, which look random but are not secret."""
 
 import binascii
 
@@ -16,7 +16,7 @@ _LABELLED_DATA = compile_lazily(r"[a-z]{4,}:v[0-9]:")
 
 
 def is_identifier(run: str) -> bool:
-    """Whether a run of characters is readable text or a known kind of id, in either alphabet of base64."""
+    """Check whether a run of base64 or base64url decodes to readable text or is a known kind of id."""
     run = _SUFFIX().sub("", run.rstrip("="))
     while len(run) >= _ENCODED_CHARS_MIN:
         if _NODE_ID().match(run) or _decodes_to_text(run):
@@ -29,12 +29,12 @@ def is_identifier(run: str) -> bool:
 
 
 def _decodes_to_text(run: str) -> bool:
-    whole = run[:-1] if len(run) % 4 == 1 else run
+    decodable = run[:-1] if len(run) % 4 == 1 else run
     try:
-        data = binascii.a2b_base64(whole.translate(_URL_SAFE) + "==")
+        data = binascii.a2b_base64(decodable.translate(_URL_SAFE) + "==")
         if _LABELLED_DATA().match(data.decode("latin-1")):
             return True
-        # `echo` adds a line break, and UTF-16 a zero to each letter.
+        # `echo` adds a line break, and UTF-16 adds a zero byte to each letter.
         return data.translate(None, b"\0\t\r\n").decode().isprintable()
     except ValueError:
         return False

@@ -1,4 +1,4 @@
-"""Regular expressions that are compiled at their first use: most texts need few of them, and hooks start often."""
+"""Regular expressions that are compiled on first use, because most texts need few of them and hooks start often."""
 
 import functools
 import re
@@ -6,5 +6,5 @@ from collections.abc import Callable
 
 
 def compile_lazily(pattern: str, flags: int = 0) -> Callable[[], re.Pattern[str]]:
-    """A function that returns the compiled pattern."""
+    """Return a function that compiles the pattern once and returns it."""
     return functools.cache(lambda: re.compile(pattern, flags))

@@ -1,36 +1,36 @@
-"""What a text holds that should not be remembered, and where: never the thing itself."""
+"""The kind and position of sensitive data in a text. A match never contains the data itself."""
 
 from typing import NamedTuple
 
 
 class Match(NamedTuple):
-    """Something found in a text: what kind of thing, and which characters of the text it is."""
+    """The kind of a sensitive value, and its range of characters in the text."""
 
     kind: str
     start: int
     end: int
 
 
-def without_overlaps(found: list[Match]) -> tuple[Match, ...]:
-    """In their order, without what lies within or over one before it."""
-    kept: list[Match] = []
-    for one in sorted(found, key=lambda one: (one.start, -one.end)):
-        if not kept or one.start >= kept[-1].end:
-            kept.append(one)
-    return tuple(kept)
+def without_overlaps(matches: list[Match]) -> tuple[Match, ...]:
+    """Sort the matches, and drop each one that overlaps an earlier one."""
+    disjoint: list[Match] = []
+    for match in sorted(matches, key=lambda match: (match.start, -match.end)):
+        if not disjoint or match.start >= disjoint[-1].end:
+            disjoint.append(match)
+    return tuple(disjoint)
 
 
-def describe_place(text: str, found: Match) -> str:
-    """Where it stands, in words: `character 12`, with the line where there are several."""
-    line = text.count("\n", 0, found.start) + 1
-    character = found.start - text.rfind("\n", 0, found.start)
+def describe_place(text: str, match: Match) -> str:
+    """Describe a match's position, such as `character 12`. Include the line if the text has several."""
+    line = text.count("\n", 0, match.start) + 1
+    character = match.start - text.rfind("\n", 0, match.start)
     return f"line {line}, character {character}" if "\n" in text else f"character {character}"
 
 
-def redact(text: str, found: tuple[Match, ...]) -> str:
-    """The text with the name of its kind in place of each."""
+def redact(text: str, matches: tuple[Match, ...]) -> str:
+    """Replace each match with a note that names its kind."""
     parts, done = [], 0
-    for one in found:
-        parts += [text[done : one.start], f"[{one.kind} removed]"]
-        done = one.end
+    for match in matches:
+        parts += [text[done : match.start], f"[{match.kind} removed]"]
+        done = match.end
     return "".join([*parts, text[done:]])

@@ -1,7 +1,7 @@
-"""Passwords that a sentence gives away: "user admin and password …", "pw …", "密码是…".
+"""Passwords that are revealed in a sentence: "user admin and password …", "pw …", "密码是…".
 
-The clause after a word for "password" is read word by word. The less its grammar says that a word is the password, the
-more that word has to look like one. Reading stops at the next such name, so the time grows with the text.
+The clause after a word for "password" is read word by word. The weaker the grammatical evidence that a word is the
+password, the more the word must look like one. Reading stops at the next word for "password", so the time is linear.
 """
 
 import itertools
@@ -28,8 +28,8 @@ _CLAUSE_WORDS_MAX = 10
 _CONTEXT_CHARS_MAX = 80
 _VALUE_CHARS_MIN = 5
 
-# Thai, Chinese, Japanese and Korean: a password stands between their characters without a space.
-# The ranges are those of the other scripts, since a large range takes milliseconds to compile.
+# In Thai, Chinese, Japanese and Korean, no spaces surround a password. The pattern excludes the other scripts instead
+# of listing these, since a large range takes milliseconds to compile.
 _UNSPACED = r"(?:[^\W\x00-\u0dff\u1e00-\u1eff]|[\u0e00-\u0e7f])"
 _SPACED = r"(?:(?![\"`\\،।۔»])[!-~\xa1-\u0dff\u1e00-\u1eff€’])"
 _NAME = compile_lazily(password_words.NAMES)
@@ -52,9 +52,12 @@ _LOGGING_IN = compile_lazily(
     r"(?:log ?in|sign in|connect)\b.* (?:with|as) user(?:name)? (?!name|id)|user(?:name)?: \w+, \Z"
 )
 _PASSPHRASE = compile_lazily(r"[A-Za-z]{3,}(?:-[A-Za-z]{3,}){3,}|[A-Za-z]{5,}(?:-[A-Za-z]{5,}){2}")
-# A digit, a symbol inside, or capitals in no order.
-_MADE_UP = compile_lazily(r"[0-9A-Z!@#$%^&*](?:(?<=[0-9])|(?<=\w\W)\w|(?<=[a-z][A-Z])[A-Z]{0,2}[a-z]{1,2}[A-Z])")
-# A password without those is known only in quotation marks, as words with hyphens, after an account, or as a favourite.
+# A digit, an inner symbol or irregular capitals.
+_STRONG_PASSWORD_HINT = compile_lazily(
+    r"[0-9A-Z!@#$%^&*](?:(?<=[0-9])|(?<=\w\W)\w|(?<=[a-z][A-Z])[A-Z]{0,2}[a-z]{1,2}[A-Z])"
+)
+# A password without digits, symbols or irregular capitals is recognized only if it is quoted, is hyphenated, follows an
+# account name, or is a common password.
 _PLAIN_PASSWORD_HINT = compile_lazily(rf"\"|'|`|„|“|‘|「|『|«|\*\*|-\w++-|{ACCOUNT_WORDS}")
 _NOT_A_VALUE = compile_lazily(r"\A[.(\[{<%]|\w=|</|::|\A#[0-9]|[\u0600-\u09ff]")
 # "The password, …, must be changed."
@@ -71,7 +74,7 @@ _LOGIN = compile_lazily(
 
 
 def mentions_password(lowered: str) -> bool:
-    """A quick check of a text in lower case: where it is false, `find_passwords` finds nothing."""
+    """Check quickly whether `find_passwords` could find anything in a lowercase text."""
     for stem in _ASCII_STEMS:
         if stem in lowered:
             return True
@@ -79,24 +82,24 @@ def mentions_password(lowered: str) -> bool:
 
 
 def find_passwords(text: str, lowered: str) -> Iterator[Match]:
-    """The passwords that the sentences of a text give; `lowered` is the text in lower case."""
+    """Yield the passwords that the sentences of a text reveal. `lowered` is the text in lowercase."""
     favourites = (word in lowered for word in password_words.FAVOURITE_PASSWORDS)
-    if not (_MADE_UP().search(text) or _PLAIN_PASSWORD_HINT().search(lowered) or any(favourites)):
+    if not (_STRONG_PASSWORD_HINT().search(text) or _PLAIN_PASSWORD_HINT().search(lowered) or any(favourites)):
         return
     for name, following in itertools.pairwise(itertools.chain(_NAME().finditer(lowered), [None])):
         assert name is not None
         if lowered.startswith((" removed]", " in a url removed]"), name.end()):
             continue
         if name[0] == "pass" and not lowered.startswith(" is ", name.end()) and _find_account(name) is None:
-            continue  # tests pass
-        found = _find_after(text, name, following.start() if following else len(text)) or _find_before(text, name)
-        if found is not None:
-            yield found
+            continue  # "pass" is also a verb
+        match = _find_after(text, name, following.start() if following else len(text)) or _find_before(text, name)
+        if match is not None:
+            yield match
     yield from _find_in_logins(text, lowered)
 
 
 def _find_in_logins(text: str, lowered: str) -> Iterator[Match]:
-    """The passwords in "the login is admin / …" and in SQL's IDENTIFIED BY."""
+    """Yield the passwords in "the login is admin / …" and in SQL's IDENTIFIED BY."""
     for login in _LOGIN().finditer(lowered):
         start, end = login.span(login.lastgroup or 0)
         value = text[start:end].rstrip(".)")
@@ -110,7 +113,7 @@ def _has_account_name(login: str) -> bool:
 
 
 def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
-    """The password in the clause after its name; it begins at `stop` at the latest."""
+    """Find the password in the clause after the word for "password". It must begin at or before `stop`."""
     between: list[str] = []
     at = name.end()
     if (inserted := _APPOSITION().match(text, at)) and _looks_like_password(inserted[1]) and _looks_strong(inserted[1]):
@@ -122,9 +125,9 @@ def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
             break  # part of a longer name, or of code: `password-reset`, `password.strip()`
         value = raw if kind == "quoted" else raw.rstrip(".,;:!?)'*")
         if kind != "unspaced" and len(value) >= _VALUE_CHARS_MIN:
-            found = Match("password", start, start + len(value))
-            if _is_value(text, name, between, found, quoted=kind == "quoted"):
-                return found
+            match = Match("password", start, start + len(value))
+            if _is_value(text, name, between, match, quoted=kind == "quoted"):
+                return match
         if _is_assignment(name, between, raw) or raw.endswith((".", ",", ";", "!", "?")):
             break
         between += [value.lower(), ":"] if value and raw.endswith(":") else [raw.rstrip("*").lower()]
@@ -133,12 +136,12 @@ def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
 
 
 def _is_assignment(name: re.Match[str], between: list[str], word: str) -> bool:
-    """Whether this is code, which `credentials` reads by stricter rules."""
+    """Check whether the text is an assignment in code, to which `credentials` applies stricter rules."""
     return word == "=" and (bool(between) or name[0].startswith(("pass", "pwd")))
 
 
 def _is_value(text: str, name: re.Match[str], between: list[str], word: Match, *, quoted: bool) -> bool:
-    """Whether a word is the password, given the words between the name and it."""
+    """Check whether `word` is the password, given the words between it and the word for "password"."""
     value = text[word.start : word.end]
     adjacent = all(map(_is_link, between)) and between != ["to"]
     ends_clause = _CLAUSE_END().match(text, word.end) is not None
@@ -151,12 +154,12 @@ def _is_value(text: str, name: re.Match[str], between: list[str], word: Match, *
     if _is_link(between[-1]):
         is_label = between[1:] == [":"] and not name[0].isascii()
         return between[0] not in password_words.TOPIC_WORDS and (
-            is_label or _names_owner(between) or _looks_strong(value)
+            is_label or _mentions_owner(between) or _looks_strong(value)
         )
     # Russian, Arabic and others have no word for "is".
-    has_no_verb = not name[0].isascii() and (len(between) == 1 or _names_owner(between))
+    has_no_verb = not name[0].isascii() and (len(between) == 1 or _mentions_owner(between))
     is_place = between[-1] in PLACE_WORDS or text[word.start - 1] != " "
-    return ends_clause and not is_place and (has_no_verb or (_names_owner(between) and _looks_strong(value)))
+    return ends_clause and not is_place and (has_no_verb or (_mentions_owner(between) and _looks_strong(value)))
 
 
 def _follows_ambiguous_name(value: str, name: str, between: list[str]) -> bool:
@@ -171,17 +174,17 @@ def _is_link(word: str) -> bool:
     return word in LINKS or (not word.isascii() and _UNSPACED_LINK().fullmatch(word) is not None)
 
 
-def _names_owner(between: list[str]) -> bool:
-    """Whether the words say whose password it is ("of the router"), so that the password is still the subject."""
+def _mentions_owner(between: list[str]) -> bool:
+    """Check whether the words name the password's owner ("of the router"), leaving the password as the subject."""
     first = between[0]
     # Arabic joins "for" and "the" to the noun; Indonesian and Vietnamese need no "of".
     return first in OWNER_WORDS or first.startswith(("(", "ل", "ال")) or between[-1] in {"adalah", "là"}
 
 
 def _is_plain_password(value: str, name: re.Match[str], between: list[str], *, quoted: bool) -> bool:
-    """Whether digits alone or letters alone are the password: only where the sentence leaves no doubt."""
+    """Check whether an all-digit or all-letter value is the password. The sentence must leave no doubt."""
     adjacent = all(map(_is_link, between))
-    if not adjacent and not (_is_link(between[-1]) and between[-1] != ":" and _names_owner(between)):
+    if not adjacent and not (_is_link(between[-1]) and between[-1] != ":" and _mentions_owner(between)):
         return False
     if not value.isascii() or secret_values.is_placeholder(value):
         return False
@@ -198,24 +201,24 @@ def _is_plain_password(value: str, name: re.Match[str], between: list[str], *, q
 
 
 def _find_account(name: re.Match[str]) -> str | None:
-    """The account that is named just before: "user admin and", but not "user registration and"."""
+    """Return the account named just before `name`, as in "user admin and" but not "user registration and"."""
     before = name.string[max(0, name.start() - _CONTEXT_CHARS_MAX) : name.start()]
-    found = _ACCOUNT().search(before)
-    if found and (_ACCOUNT_NAME().search(found["account"]) or _LOGGING_IN().search(before)):
-        return found["account"].strip("\"'`")
+    match = _ACCOUNT().search(before)
+    if match and (_ACCOUNT_NAME().search(match["account"]) or _LOGGING_IN().search(before)):
+        return match["account"].strip("\"'`")
     return None
 
 
 def _find_before(text: str, name: re.Match[str]) -> Match | None:
-    """The password in "use … as the password"."""
+    """Find the password in "use … as the password"."""
     if name[0] in password_words.AMBIGUOUS_NAMES or not _CLAUSE_END().match(text, name.end()):
         return None
-    found = _BEFORE_NAME().search(text, max(0, name.start() - _CONTEXT_CHARS_MAX), name.start())
-    return Match("password", *found.span("value")) if found and _looks_like_password(found["value"]) else None
+    match = _BEFORE_NAME().search(text, max(0, name.start() - _CONTEXT_CHARS_MAX), name.start())
+    return Match("password", *match.span("value")) if match and _looks_like_password(match["value"]) else None
 
 
 def _looks_like_password(value: str) -> bool:
-    if " " in value or not _MADE_UP().search(value) or _NOT_A_VALUE().search(value):
+    if " " in value or not _STRONG_PASSWORD_HINT().search(value) or _NOT_A_VALUE().search(value):
         return False
     if secret_values.is_weak_password(value):
         return True
@@ -225,5 +228,5 @@ def _looks_like_password(value: str) -> bool:
 
 
 def _looks_strong(value: str) -> bool:
-    """Whether it has capitals, small letters and more than one digit or symbol, as few names do."""
+    """Check for mixed case and more than one digit or symbol, which few names have."""
     return value not in {value.lower(), value.upper()} and sum(char in "0123456789!@#$%^&*" for char in value) > 1

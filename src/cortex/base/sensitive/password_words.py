@@ -1,7 +1,7 @@
-"""The words for "password" and the words that lead to its value, in the most spoken languages and those of the web.
+"""The words for "password" and the words that introduce its value, in lowercase, in widely used languages.
 
-Arabic, Bengali, Chinese, Dutch, English, French, German, Hindi, Indonesian, Italian, Japanese, Korean, Persian, Polish,
-Portuguese, Russian, Spanish, Thai, Turkish, Urdu and Vietnamese. All in lower case.
+The languages are Arabic, Bengali, Chinese, Dutch, English, French, German, Hindi, Indonesian, Italian, Japanese,
+Korean, Persian, Polish, Portuguese, Russian, Spanish, Thai, Turkish, Urdu and Vietnamese.
 """
 
 
@@ -9,7 +9,7 @@ def _split_words(text: str) -> tuple[str, ...]:
     return tuple(word.replace("_", " ") for word in text.split())
 
 
-# Every name has one of these in it. Looking for them is much quicker than a pattern.
+# Every word for "password" contains one of these stems. A substring search is much faster than a pattern.
 ASCII_STEMS = _split_words("pass pw contrase clave senha kennw wachtw haslo sifre parola sandi mdp")
 _UNSPACED_NAMES = _split_words("密码 密碼 口令 パスワード パスフレーズ 暗証番号 비밀번호 비번 패스워드 암호 รหัสผ่าน")
 OTHER_STEMS = (
@@ -25,12 +25,12 @@ NAMES = (
     r"|पासवर्ड|कूटशब्द|পাসও\S{1,3}র্ড(?:টি)?|كلم[ةه] (?:المرور|مرور|السر)|پاس ?ورڈ|رمز ?عبور|پسورد|گذرواژه"
     rf"|(?:{'|'.join(_UNSPACED_NAMES)})(?![화学學])"
 )
-# These also mean something else: tests pass, a table has a "clave".
+# These words also have other meanings: tests "pass", and a table has a "clave" (key).
 AMBIGUOUS_NAMES = frozenset({"pass", "clave", "parola", "sandi", "pwd"})
-# With these they mean a password after all: "la clave del wifi".
+# Next to one of these words, an ambiguous name does mean a password: "la clave del wifi".
 PROTECTED_THINGS = frozenset(_split_words("wifi wi-fi router admin administrador root servidor server usuario vpn"))
 
-# What stands between the name and the value: "is", "changed to".
+# Words between "password" and its value, such as "is" and "changed to".
 LINKS = frozenset(
     _split_words("""
     : ： = - – — -> => → is was to now be remains still ist lautet war jetzt wurde auf es era ahora será
@@ -41,21 +41,21 @@ LINKS = frozenset(
 UNSPACED_LINKS = (
     r"(?:已经?|现在|默认|就|都|还)?(?:是|(?:修?改|更改|设置?|設定?|重置|换)?[为為成]了?)|[はをが는은를가]|คือ"
 )
-# "of", "for": what follows says whose password it is.
+# Words such as "of" and "for", which introduce the password's owner.
 OWNER_WORDS = frozenset(
     _split_words("""
     of for on at to für fürs von vom des der zum zur de del para du pour do da di della per van voor dla от для к
     untuk của cho
     """)
 )
-# What follows these is a place, a tool or an account.
+# Words that introduce a place, a tool or an account.
 PLACE_WORDS = OWNER_WORDS | frozenset(
     _split_words("""
     in with by via from under using see user the a an im mit bei en con dans avec sur em no na com в на с из через
     w z met op في على در
     """)
 )
-# Languages that put the verb last end the clause with it.
+# The verbs that end a clause in verb-final languages.
 CLOSING_VERBS = _split_words("است ہے है です 입니다")
 
 ACCOUNT_WORDS = (
@@ -72,7 +72,8 @@ TOPIC_WORDS = frozenset(
     """)
 )
 
-# Favourite passwords that describe none. Other plain words cannot be told from adjectives: "the password is awkward".
+# Common passwords that are never used to describe a password. Other plain words cannot be distinguished from
+# adjectives, as in "the password is awkward".
 FAVOURITE_PASSWORDS = frozenset(
     _split_words("""
     swordfish letmein opensesame sesame abracadabra iloveyou trustnoone correcthorse correcthorsebatterystaple
@@ -81,7 +82,7 @@ FAVOURITE_PASSWORDS = frozenset(
     """)
 )
 
-# What is said of passwords, and is none.
+# Words that often follow "password" and are not passwords.
 ORDINARY_WORDS = frozenset(
     _split_words("""
     empty blank none null true false optional mandatory invalid incorrect wrong correct valid hidden unknown unset weak

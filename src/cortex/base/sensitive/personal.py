@@ -1,4 +1,4 @@
-"""Personal data in a text: mail addresses, phone numbers, and by their check digits bank accounts and cards."""
+"""Detection of personal data: email addresses, phone numbers, and account and card numbers with valid check digits."""
 
 import re
 
@@ -7,13 +7,13 @@ from cortex.base.sensitive.match import Match, without_overlaps
 _MAIL = re.compile(
     r"(?<![\w.%+-])(?P<name>[\w.%+-]{1,64}+)@(?P<host>(?:[A-Za-z0-9-]{1,63}+\.){1,8}[A-Za-z]{2,24})(?![\w-])", re.ASCII
 )
-# Nobody's: names kept for examples (RFC 2606), addresses that nobody reads, and how git is reached.
-_NOBODY = re.compile(
+# Addresses that belong to no person: reserved example domains (RFC 2606), no-reply addresses and git logins.
+_IMPERSONAL_ADDRESS = re.compile(
     r"@(?:[\w.-]*\.)?example(?:\.(?:com|net|org|edu))?\Z|\.(?:test|invalid|localhost|local)\Z|\A(?:no-?reply|git|user)@"
     r"|@users\.noreply\.",
     re.IGNORECASE | re.ASCII,
 )
-# A letter behind a backslash is a line break or a tab, as JSON writes them: what follows stands by itself.
+# A letter after a backslash is a JSON escape such as a line break, so it does not join the number to a word.
 _PHONE = re.compile(
     r"(?<!(?<!\\)[\w+.])(?<![0-9][ -])(?:\+|00)[1-9][0-9]{0,3}(?:[ ./-]?\(?[0-9]{1,5}\)?){2,7}(?![\w.]?[0-9])", re.ASCII
 )
@@ -25,26 +25,28 @@ _LONG_NUMBER = re.compile(r"[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,
 
 
 def find(text: str) -> tuple[Match, ...]:
-    """The personal data in a text, in their order."""
-    found: list[Match] = []
+    """Return the personal data in a text, in order."""
+    matches: list[Match] = []
     if "@" in text:
-        found += [Match("mail address", *m.span()) for m in _MAIL.finditer(text) if not _NOBODY.search(m[0])]
+        matches += [
+            Match("mail address", *m.span()) for m in _MAIL.finditer(text) if not _IMPERSONAL_ADDRESS.search(m[0])
+        ]
     if _LONG_NUMBER.search(text):
-        found += [Match("bank account", *m.span()) for m in _ACCOUNT.finditer(text) if _is_account(m[0])]
-        found += [Match("card number", *m.span()) for m in _DIGITS.finditer(text) if _is_card(m[0])]
-        found += [Match("phone number", *m.span()) for m in _PHONE.finditer(text) if _is_phone(m[0])]
-    return without_overlaps(found) if found else ()
+        matches += [Match("bank account", *m.span()) for m in _ACCOUNT.finditer(text) if _is_account(m[0])]
+        matches += [Match("card number", *m.span()) for m in _DIGITS.finditer(text) if _is_card(m[0])]
+        matches += [Match("phone number", *m.span()) for m in _PHONE.finditer(text) if _is_phone(m[0])]
+    return without_overlaps(matches) if matches else ()
 
 
 def _is_account(text: str) -> bool:
-    """Whether the check digits of an IBAN (ISO 13616) are right."""
+    """Check the check digits of an IBAN (ISO 13616)."""
     plain = text.replace(" ", "")
-    turned = "".join(str(int(char, 36)) for char in plain[4:] + plain[:4])
-    return int(turned) % 97 == 1
+    rearranged = "".join(str(int(char, 36)) for char in plain[4:] + plain[:4])
+    return int(rearranged) % 97 == 1
 
 
 def _is_card(text: str) -> bool:
-    """Whether it begins as cards of the large networks do, and Luhn's sum (ISO 7812) is right."""
+    """Check that the number has a major card network's prefix and a valid Luhn checksum (ISO 7812)."""
     digits = [int(char) for char in text if char.isdigit()]
     if digits[0] not in {2, 3, 4, 5, 6} or len(set(digits)) == 1:
         return False

@@ -1,4 +1,4 @@
-"""Tells a value that could be a password or a key from a word, a placeholder or a technical name."""
+"""Checks that distinguish a possible password or key from a word, a placeholder or a technical name."""
 
 import re
 
@@ -15,27 +15,27 @@ _PIECES = compile_lazily(r"[A-Z]?[a-z]+|[A-Z]+|[0-9]+")
 _SEGMENTS = compile_lazily(r"[A-Za-z0-9]+")
 _SYMBOLS = compile_lazily(r"[^\w.:/+-]")
 _HEX = compile_lazily(r"[0-9A-Fa-f-]+")
-# What stands where a secret would, or says how it is made: no secret itself. Signs count by where they stand, as in
-# `$NAME`, `${…}`, `%NAME%`, `{{…}}`, `<…>` and `***`: strong passwords have them too.
-_STAND_INS = compile_lazily(
+# Placeholders, and names of algorithms and encodings. Strong passwords contain symbols too, so a symbol counts only in
+# its usual position: `$NAME`, `${…}`, `%NAME%`, `{{…}}`, `<…>` and `***`.
+_PLACEHOLDERS = compile_lazily(
     r"…|\.\.\.|://|xxx|(?-i:EXAMPLE)|example\Z|\Aarn:"
     r"|\A(?:\$[({]|\{\{|%\(|(?:\$\w+(?:(?:->|[.:])\w+)*|%\w+%|#?[<{(\[].*[>})\]]|\*+)\Z)"
     r"|\A(?:sha|md|utf|base|oauth|argon|aes|rsa|ed|x|p|[hrep]s|https?|tls|ipv|bcrypt|scrypt|pbkdf|blake|v)"
     r"[_-]?[0-9]{1,5}[_-]?(?-i:[a-z]*)\Z|\A(?-i:[0-9]+-?[a-z]+)\Z",
     re.IGNORECASE,
 )
-# Words for a secret, which passwords may hold too: what is left without them tells.
-_STAND_IN_WORDS = compile_lazily("your|example|redacted|passw(?:or[dt])?|secret|token|change_?me", re.IGNORECASE)
-# Without quotation marks: a call, an item, a reference.
+# Placeholder words. Real passwords may contain them too, so the rest of the value decides.
+_PLACEHOLDER_WORDS = compile_lazily("your|example|redacted|passw(?:or[dt])?|secret|token|change_?me", re.IGNORECASE)
+# An unquoted call, subscript or reference.
 _CODE = compile_lazily(r"[\w.$]*[(\[]|[&*@:][A-Za-z_][\w.]*\Z")
 _VARIABLE = compile_lazily(r"[A-Z][A-Z0-9]*(?:_[A-Z0-9]+)+")
-# Where something is, said in words: a path, an address, a file.
-_WHEREABOUTS = compile_lazily(
+# A path, an email address or a file name.
+_LOCATION = compile_lazily(
     r"\A[\w.~:@{}<>$-]*+/(?![^/]*[+!#%^&*])|\A@|@[\w-]+\.\w|\A[a-z][\w.+-]*@[a-z]|\.[a-z]{2,4}\Z"
 )
-# Names with digits that talk of passwords is full of.
+# Names with digits that are common in texts about passwords.
 _TECHNICAL_NAME = compile_lazily(
-    # Algorithms, protocols and encodings, with whatever follows them.
+    # Algorithms, protocols and encodings, with any suffix.
     r"(?i:(?:(?:hmac|scram|cram)[_-]?)?(?:sha|md|aes|rsa|utf|base|argon|pbkdf|oauth|openid|saml|fido|pkcs|tlsv?|ntlmv"
     r"|wpa|rfc|iso|chacha)[_-]?[0-9]{1,5}+(?:id|sum|url|client|gcm|cbc|[_.+-][\w.+-]*)?"
     r"|(?:1password|i18n|l10n|a11y|2fa|e2e|k8s|auth0)[a-z_-]*"
@@ -57,27 +57,27 @@ _WEAK_PASSWORD = compile_lazily(
 
 
 def is_technical_name(value: str) -> bool:
-    """Whether a word in a sentence names an algorithm, a product, a path or the like."""
-    return _TECHNICAL_NAME().fullmatch(value) is not None or _WHEREABOUTS().search(value) is not None
+    """Check whether a word in a sentence names an algorithm, a product, a path or similar."""
+    return _TECHNICAL_NAME().fullmatch(value) is not None or _LOCATION().search(value) is not None
 
 
 def is_identifier(value: str) -> bool:
-    """Whether a word could as well be a ticket, a commit or a name in code."""
+    """Check whether a word could also be a ticket, a commit or a name in code."""
     return _IDENTIFIER().fullmatch(value) is not None
 
 
 def is_code(value: str) -> bool:
-    """Whether a value without quotation marks is an expression."""
+    """Check whether an unquoted value is an expression."""
     return _CODE().match(value) is not None
 
 
 def is_variable(value: str) -> bool:
-    """Whether a value is the name of an environment variable."""
+    """Check whether a value is the name of an environment variable."""
     return _VARIABLE().fullmatch(value) is not None
 
 
 def is_weak_password(value: str) -> bool:
-    """Whether a value is like `Password123`: a placeholder in code, but meant when a person says it."""
+    """Check for a value like `Password123`, which is a placeholder in code but a real password in a sentence."""
     return _WEAK_PASSWORD().fullmatch(value) is not None
 
 
@@ -89,19 +89,19 @@ def is_password(value: str) -> bool:
 
 
 def is_placeholder(value: str) -> bool:
-    """Whether a value stands for a secret, as `your-secret-1` does and `secret$T9x!q2` does not."""
-    if _STAND_INS().search(value):
+    """Check whether a value is a placeholder. `your-secret-1` is one, and `secret$T9x!q2` is not."""
+    if _PLACEHOLDERS().search(value):
         return True
-    left = _STAND_IN_WORDS().sub("", value)
-    if left == value:
+    rest = _PLACEHOLDER_WORDS().sub("", value)
+    if rest == value:
         return False
-    # People add a year or a number of theirs: `Summer-Secret-2024`. In `my_secret_value1` one only counts.
-    own = sum(map(str.isdigit, left)) >= _OWN_DIGITS_MIN and sum(map(str.isalpha, left)) >= _OWN_LETTERS_MIN
-    return not own and (len(left) < _PASSWORD_CHARS_MIN or not _is_mixed(left))
+    # People add a year or a personal number, as in `Summer-Secret-2024`. The 1 in `my_secret_value1` is just a counter.
+    is_personalized = sum(map(str.isdigit, rest)) >= _OWN_DIGITS_MIN and sum(map(str.isalpha, rest)) >= _OWN_LETTERS_MIN
+    return not is_personalized and (len(rest) < _PASSWORD_CHARS_MIN or not _is_mixed(rest))
 
 
 def is_key(value: str) -> bool:
-    """Whether a value is such as machines make: so many things are called a token or a secret."""
+    """Check whether a value looks machine-generated. Many harmless things are also called a token or a secret."""
     if len(value) < _SECRET_CHARS_MIN:
         return False
     return _HEX().fullmatch(value) is not None or _is_mixed(value)

@@ -1,10 +1,10 @@
-"""The documented forms of keys and tokens, by which they are known wherever they stand."""
+"""The documented formats of keys and tokens, which are recognized in any context."""
 
 import functools
 import re
 
-# Each run of letters, digits, dashes and `_` is entered at its beginning alone, and repeats never give back what they
-# took: so the time grows with the text, whatever is in it.
+# The time is linear for any input: a match starts only at the beginning of a run of letters, digits, dashes and `_`,
+# and repeats are possessive.
 _FORMS: tuple[tuple[str, str], ...] = (
     ("AWS access key", r"(?:AKIA|ASIA|ABIA|ACCA)[A-Z2-7]{16}"),
     ("GitHub token", r"gh[opsur]_[A-Za-z0-9]{36,}+|github_pat_\w{40,}+"),
@@ -65,12 +65,12 @@ _FORMS: tuple[tuple[str, str], ...] = (
 
 @functools.cache
 def pattern() -> re.Pattern[str]:
-    """What finds all of them. Made when it is first needed, since that takes milliseconds."""
-    # Branches that begin with a letter are passed over quickly, which groups would prevent: so `kind_of` looks again.
-    # A letter behind a backslash is a line break or a tab, as JSON and code write them, and no part of the token.
+    """Return the pattern for all formats. It is compiled on first use, since that takes milliseconds."""
+    # The regex engine quickly skips branches that begin with a literal. Capturing groups would prevent that, so
+    # `identify_token` finds the kind in a second pass. A letter after a backslash is an escape, not part of the token.
     return re.compile(rf"(?<!(?<!\\)[\w-])(?:{'|'.join(form for _, form in _FORMS)})(?![\w-])", re.ASCII)
 
 
 def kind_of(text: str, start: int) -> str:
-    """Which of the kinds it is that `pattern` found at `start`."""
+    """Return the kind of the token that the combined pattern matched at `start`."""
     return next(kind for kind, form in _FORMS if re.compile(rf"(?:{form})(?![\w-])", re.ASCII).match(text, start))

@@ -1,1 +1,1 @@
-"""The machine and its files: written whole or not at all, locked, private; HTTP, random bytes, a circuit breaker."""
+"""Operating system helpers: atomic and private files, locks, processes, HTTP, random bytes and a circuit breaker."""

@@ -16,7 +16,7 @@ if sys.platform != "win32":
 READY = b"ready"
 
 _LENGTH_BYTES = 4
-# The limit on processor time decides. The one on the clock is for Windows, which has no such timer.
+# Processes are limited by CPU time. Windows has no CPU timer, so it gets a longer wall-clock limit.
 _CLOCK_SECONDS_FACTOR = 6
 
 
@@ -42,9 +42,9 @@ def open_response_pipe() -> IO[bytes]:
 
 
 def limit_memory(bytes_max: int) -> None:
-    """Let allocations beyond `bytes_max` fail, where the system can."""
+    """Make allocations beyond `bytes_max` fail, if the system supports it."""
     if sys.platform != "win32":
-        with suppress(ValueError, OSError):  # a lower limit is in force already, or the system has none
+        with suppress(ValueError, OSError):  # a lower limit is already set, or the system has none
             resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
             resource.setrlimit(resource.RLIMIT_DATA, (bytes_max, bytes_max))
 

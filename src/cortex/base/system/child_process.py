@@ -1,4 +1,4 @@
-"""Start child processes, and exchange messages with those that serve requests (see `child_main`)."""
+"""Child processes, and message exchange with those that serve requests (see `child_main`)."""
 
 import subprocess
 import sys
@@ -18,7 +18,7 @@ def start_process(command: Sequence[str], **options: Any) -> subprocess.Popen[by
     `options` are those of `Popen`. The standard streams default to the null device.
     """
     options = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL) | options
-    if sys.platform == "win32":  # a hidden console, which git inherits: without one, each git would open a window
+    if sys.platform == "win32":  # Git inherits this hidden console. Without one, each git call would open a window.
         options["creationflags"] = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP
     return subprocess.Popen(command, start_new_session=True, **options)  # noqa: S603 - no shell is involved
 
@@ -41,7 +41,7 @@ class ChildProcess:
     def ask(self, request: bytes) -> bytes:
         """Return the response to a request, or an empty one if the process has ended."""
         assert self.process.stdin is not None
-        with suppress(OSError):  # the empty response reports that it has ended
+        with suppress(OSError):  # the empty response reports that the process has ended
             write_frame(self.process.stdin, request)
         return self.receive()
 

@@ -1,4 +1,4 @@
-"""When to retry something that failed: exponential backoff and a circuit breaker."""
+"""Retry timing: exponential backoff and a circuit breaker."""
 
 import math
 import threading
@@ -8,7 +8,7 @@ from typing import Literal, TypeAlias
 
 from cortex.base import limits
 
-# What fails so often in a row is left alone for a while; then one tries, and is waited for so long.
+# The consecutive failures that open the breaker, and the time that a trial request may take.
 BREAKER_FAILURES = 5
 BREAKER_TRIAL_SECONDS = 30.0
 # Prevents an overflow after very many failures.
@@ -23,11 +23,11 @@ def compute_backoff(first_seconds: float, doublings: int, seconds_max: float = m
 
 
 class Breaker:
-    """Stands before something that may be down. Whoever goes there asks `allows` first, and tells how it went.
+    """A thread-safe circuit breaker. Call `allow_request` before each request, and record the result afterwards.
 
-    `failures` in a row open it for `pause_seconds`, twice as long after each trial that fails, up to
-    `pause_seconds_max`. Then one may try; a trial that tells nothing for BREAKER_TRIAL_SECONDS counts as failed. Safe
-    for several threads.
+    After `failures` consecutive failures it opens for `pause_seconds`. Then one trial request is allowed. Each failed
+    trial doubles the pause, up to `pause_seconds_max`. If a trial records no result within BREAKER_TRIAL_SECONDS,
+    another is allowed.
     """
 
     def __init__(
@@ -38,29 +38,29 @@ class Breaker:
         pause_seconds_max: float = limits.BREAKER_PAUSE_SECONDS,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._most = failures
+        self._failures_max = failures
         self._pause = pause_seconds
         self._pause_max = pause_seconds_max
         self._clock = clock
         self._lock = threading.Lock()
         self._failures = 0
-        self._until = 0.0
+        self._open_until = 0.0
         self._trial_until: float | None = None
 
     @property
     def state(self) -> State:
-        """`closed` lets everybody through, `open` nobody, `half-open` one."""
-        if self._failures < self._most:
+        """The state: `closed` allows all requests, `open` none, and `half-open` one trial."""
+        if self._failures < self._failures_max:
             return "closed"
-        return "open" if self._clock() < self._until else "half-open"
+        return "open" if self._clock() < self._open_until else "half-open"
 
     @property
     def left_ms(self) -> int:
-        """How long it stays open still, in milliseconds."""
-        return max(0, int(1000 * (self._until - self._clock()))) if self.state == "open" else 0
+        """The remaining time for which the breaker stays open."""
+        return max(0, int(1000 * (self._open_until - self._clock()))) if self.state == "open" else 0
 
     def allows(self) -> bool:
-        """Whether to go there now. Where it says yes, `succeeded` or `failed` is to be told afterwards."""
+        """Check whether to send a request now. If so, call `record_success` or `record_failure` afterwards."""
         with self._lock:
             state = self.state
             if state != "half-open":
@@ -72,14 +72,14 @@ class Breaker:
             return True
 
     def succeeded(self) -> None:
-        """It answered: all is well."""
         with self._lock:
             self._failures, self._trial_until = 0, None
 
     def failed(self) -> None:
-        """It did not answer, or not in time."""
         with self._lock:
             self._failures += 1
             self._trial_until = None
-            if self._failures >= self._most:
-                self._until = self._clock() + compute_backoff(self._pause, self._failures - self._most, self._pause_max)
+            if self._failures >= self._failures_max:
+                self._open_until = self._clock() + compute_backoff(
+                    self._pause, self._failures - self._failures_max, self._pause_max
+                )

@@ -1,4 +1,4 @@
-"""A lock that processes share: on a file of its own or on the file that is changed, given up when its holder ends."""
+"""File locks between processes. The system releases a lock when its holder exits."""
 
 import os
 import sys
@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from cortex.errors import Unavailable
 
-# How long a process waits for a lock on a file that another holds.
+# The default time to wait for a lock that another process holds.
 LOCK_SECONDS = 10
 
 if sys.platform == "win32":
@@ -17,18 +17,18 @@ else:
     import fcntl
 
 _POLL_SECONDS = 0.01
-# Windows locks bytes and keeps others from reading them: one far behind the end of any file.
+# Windows locks byte ranges and blocks reads of them, so lock one byte far past the end of any file.
 _LOCKED_BYTE = 1 << 62
 
 
 @contextmanager
 def locked(handle: int, name: object, *, seconds: float | None = None) -> Iterator[None]:
-    """Hold the lock of an open file. Raises Unavailable where another process keeps it for `seconds`."""
-    ends = time.monotonic() + (LOCK_SECONDS if seconds is None else seconds)
-    while not _taken(handle):
-        if time.monotonic() > ends:
+    """Hold the lock of an open file. Raises Unavailable if it cannot be acquired within `seconds`."""
+    deadline = time.monotonic() + (LOCK_SECONDS if seconds is None else seconds)
+    while not _try_acquire(handle):
+        if time.monotonic() > deadline:
             raise Unavailable(
-                f"another process keeps {name} locked", "try again; if it stays so, find that process", 1_000
+                f"{name} is locked by another process", "try again; if this persists, find that process", 1_000
             )
         time.sleep(_POLL_SECONDS)
     try:
@@ -39,18 +39,18 @@ def locked(handle: int, name: object, *, seconds: float | None = None) -> Iterat
 
 @contextmanager
 def try_lock(handle: int) -> Iterator[bool]:
-    """Hold the lock of an open file if nobody else does; says whether. Does not wait."""
-    mine = _taken(handle)
+    """Try to lock an open file without waiting, and yield whether that succeeded."""
+    is_acquired = _try_acquire(handle)
     try:
-        yield mine
+        yield is_acquired
     finally:
-        if mine:
+        if is_acquired:
             _release(handle)
 
 
 if sys.platform == "win32":
 
-    def _taken(handle: int) -> bool:
+    def _try_acquire(handle: int) -> bool:
         os.lseek(handle, _LOCKED_BYTE, os.SEEK_SET)
         try:
             msvcrt.locking(handle, msvcrt.LK_NBLCK, 1)
@@ -64,7 +64,7 @@ if sys.platform == "win32":
 
 else:
 
-    def _taken(handle: int) -> bool:
+    def _try_acquire(handle: int) -> bool:
         try:
             fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -1,4 +1,4 @@
-"""Writing files that others read: whole or not at all, never over what is there, readable by their owner only."""
+"""Atomic, durable file writes. The files are created readable by their owner only."""
 
 import errno
 import os
@@ -10,15 +10,16 @@ from typing import BinaryIO
 
 from cortex.errors import Conflict, Invalid, Unavailable
 
-BOM = b"\xef\xbb\xbf"  # the byte order mark that some programs of Windows put before a text
-# Between the name of a file that is being written and eight characters: nobody else's files are called so.
+BOM = b"\xef\xbb\xbf"  # the byte order mark that some Windows programs write before a text
+# The marker in the names of temporary files: `.NAME.cortex-XXXXXXXX`. No other program uses such names.
 UNFINISHED = ".cortex-"
 
 
 def stat_or_none(path: Path) -> os.stat_result | None:
-    """What `path` leads to; None where that is nothing. `Path.exists` raises where a folder may not be entered.
+    """Return the status of `path`, or None if it is missing.
 
-    Raises Unavailable where it cannot be seen, Invalid for a text that is no path.
+    Raises Unavailable if it is inaccessible, where `Path.exists` would raise PermissionError, and Invalid for a bad
+    path.
     """
     try:
         return path.stat()
@@ -26,54 +27,55 @@ def stat_or_none(path: Path) -> os.stat_result | None:
         return None
     except OSError as error:
         raise Unavailable(
-            f"{path} cannot be reached ({error.strerror})", "make its folder accessible, or give another path"
+            f"cannot access {path} ({error.strerror})", "make its folder accessible, or use another path"
         ) from None
     except ValueError:
-        raise Invalid(f"{str(path)!r} is not a path", "leave the NUL character out") from None
+        raise Invalid(f"invalid path {str(path)!r}", "remove the NUL character") from None
 
 
 def is_url(location: str) -> bool:
-    """Whether it begins with a scheme such as `s3://`. A single letter is a drive of Windows."""
+    """Check whether a location begins with a scheme such as `s3://`. A single letter is a Windows drive."""
     if location.lower().startswith("s3:"):
-        return True  # also without its slashes: a backup meant for a bucket must not become a plain local file
+        return True  # Also without the slashes: a backup meant for a bucket must not become a plain local file.
     scheme, separator, _ = location.partition("://")
     return bool(separator) and len(scheme) > 1 and scheme.isalnum()
 
 
 def names_folder(location: str) -> bool:
-    """Whether it ends with a slash, or is a folder that exists."""
+    """Check whether a location ends with a slash or is an existing folder."""
     return location.endswith(("/", os.sep)) or os.path.isdir(location)  # noqa: PTH112 - Path.is_dir may raise
 
 
-def read_start(path: Path, most: int) -> bytes:
-    """The first `most` bytes of a regular file. A pipe or a device is an OSError too: it could keep us waiting."""
+def read_start(path: Path, max_bytes: int) -> bytes:
+    """Read up to `max_bytes` from a regular file. A pipe or a device raises OSError, since reading could block."""
     # Not `os.fdopen`: it leaves the descriptor open when it refuses a folder.
     with open(path, "rb", opener=lambda name, flags: os.open(name, flags | getattr(os, "O_NONBLOCK", 0))) as file:
         if not stat.S_ISREG(os.fstat(file.fileno()).st_mode):
             raise OSError(errno.EINVAL, "not a regular file")
-        return file.read(most)
+        return file.read(max_bytes)
 
 
 @contextmanager
 def new_file_at(target: Path) -> Iterator[Path]:
-    """An empty file (mode 0600) to be filled, which takes the name `target`, synced, when the block ends well.
+    """Yield the path of an empty temporary file (mode 0600), then sync it and rename it to `target`.
 
-    Otherwise nothing is left. Raises Conflict where `target` exists, Unavailable where it cannot be written.
+    If the block fails, nothing is left behind. Raises Conflict if `target` exists, and Unavailable if it cannot be
+    written.
     """
     refuse_existing(target)
     try:
-        temporary = _temporary(target)
+        temporary = _create_temporary(target)
     except OSError as error:
-        raise Unavailable(f"{target.parent} cannot be written ({error.strerror})", "give another folder") from None
+        raise Unavailable(f"cannot write to {target.parent} ({error.strerror})", "choose another folder") from None
     try:
         yield temporary
-        # Windows syncs no handle that may not write.
+        # Windows can sync only a writable handle.
         with temporary.open("rb+") as written:
             os.fsync(written.fileno())
-        _take_name(temporary, target)
+        _move_into_place(temporary, target)
     except OSError as error:
         raise Unavailable(
-            f"{target} cannot be written ({error.strerror})", "free space or give another place"
+            f"cannot write {target} ({error.strerror})", "free some disk space, or choose another path"
         ) from None
     finally:
         temporary.unlink(missing_ok=True)
@@ -81,18 +83,18 @@ def new_file_at(target: Path) -> Iterator[Path]:
 
 @contextmanager
 def new_file(target: Path) -> Iterator[BinaryIO]:
-    """As `new_file_at`, open for writing."""
+    """Like `create_file_at`, but yield the file open for writing."""
     with new_file_at(target) as temporary, temporary.open("wb") as file:
         yield file
 
 
 @contextmanager
 def new_folder(target: Path) -> Iterator[Path]:
-    """An empty folder to be filled, which takes the name `target` when the block ends well.
+    """Yield an empty temporary folder, then rename it to `target`.
 
-    Otherwise nothing is left. Raises as `new_file_at` does.
+    If the block fails, nothing is left behind. Raises the same errors as `create_file_at`.
     """
-    import shutil  # slow to import, and hooks that only read need neither
+    import shutil  # both are slow to import, and read-only hooks need neither
     import tempfile
 
     refuse_existing(target)
@@ -104,28 +106,28 @@ def new_folder(target: Path) -> Iterator[Path]:
         finally:
             shutil.rmtree(temporary, ignore_errors=True)
     except OSError as error:
-        raise Unavailable(f"{target} cannot be written ({error.strerror})", "give another place") from None
+        raise Unavailable(f"cannot write {target} ({error.strerror})", "choose another path") from None
 
 
 def write_whole(target: Path, content: bytes) -> None:
-    """Write `content` as the new file `target`."""
+    """Write `content` to the new file `target`."""
     with new_file(target) as file:
         file.write(content)
 
 
 def replace_whole(target: Path, content: bytes) -> None:
-    """Write `content` as the file `target` (mode 0600) in place of what is there. Raises OSError."""
+    """Replace `target` with a file (mode 0600) that contains `content`. Raises OSError."""
     with replace_file(target) as file:
         file.write(content)
 
 
 @contextmanager
 def replace_file(target: Path, check: Callable[[], None] = lambda: None) -> Iterator[BinaryIO]:
-    """A file (mode 0600) to be filled, which takes the place of `target`, synced, when the block ends well.
+    """Yield a temporary file (mode 0600), then sync it and move it over `target`.
 
-    `check` is called right before that: if it raises, `target` stays. Raises OSError.
+    `check` is called just before the move. If it raises, `target` is unchanged. Raises OSError.
     """
-    temporary = _temporary(target)
+    temporary = _create_temporary(target)
     try:
         with temporary.open("wb") as file:
             yield file
@@ -139,13 +141,13 @@ def replace_file(target: Path, check: Callable[[], None] = lambda: None) -> Iter
 
 
 def refuse_existing(target: Path) -> None:
-    """Raise Conflict if something has the name `target`."""
+    """Raise Conflict if `target` exists, even as a broken link."""
     if stat_or_none(target) is not None or target.is_symlink():
-        raise _exists(target)
+        raise _make_exists_error(target)
 
 
 def sync_folder(folder: Path) -> None:
-    """Make a new name in `folder` last. Where folders cannot be opened (Windows) the system does it by itself."""
+    """Make new entries in `folder` durable. Windows cannot open folders, and does this itself."""
     if os.name != "posix":
         return
     handle = os.open(folder, os.O_RDONLY)
@@ -155,27 +157,27 @@ def sync_folder(folder: Path) -> None:
         os.close(handle)
 
 
-def _exists(target: Path) -> Conflict:
-    return Conflict(f"{target} exists already", "give another name, or remove it first")
+def _make_exists_error(target: Path) -> Conflict:
+    return Conflict(f"{target} already exists", "choose another name, or remove it first")
 
 
-def _temporary(target: Path) -> Path:
-    import tempfile  # as in `new_folder`
+def _create_temporary(target: Path) -> Path:
+    import tempfile  # slow to import
 
     handle, name = tempfile.mkstemp(prefix=f".{target.name}{UNFINISHED}", dir=target.parent)
     os.close(handle)
     return Path(name)
 
 
-def _take_name(temporary: Path, target: Path) -> None:
-    """Give a file its name, and make that last. A hard link refuses an existing target, which a rename replaces."""
+def _move_into_place(temporary: Path, target: Path) -> None:
+    """Give a file its final name durably. This uses a hard link, since a rename would replace an existing target."""
     try:
-        linked = _linked(temporary, target)
+        linked = _try_link(temporary, target)
         if not linked:
-            # The name is taken by an empty file first: for a moment it is not whole, but it is nobody else's.
+            # Reserve the name with an empty file. It is briefly incomplete, but no other file is overwritten.
             os.close(os.open(target, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))
     except FileExistsError:
-        raise _exists(target) from None
+        raise _make_exists_error(target) from None
     try:
         if not linked:
             temporary.replace(target)
@@ -185,8 +187,8 @@ def _take_name(temporary: Path, target: Path) -> None:
         raise
 
 
-def _linked(temporary: Path, target: Path) -> bool:
-    """False where the file system has no hard links, as exFAT; each says so in another way."""
+def _try_link(temporary: Path, target: Path) -> bool:
+    """Create a hard link, or return False if the file system has none (exFAT). Each reports a different error."""
     try:
         os.link(temporary, target)
     except FileExistsError:

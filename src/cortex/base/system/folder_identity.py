@@ -13,10 +13,10 @@ _MASK, _BIRTH_SECONDS, _BIRTH_NANOSECONDS = slice(0, 4), slice(80, 88), slice(88
 
 
 class FolderIdentity(NamedTuple):
-    """The inode and the creation time of a folder; `created_ns` is 0 where the file system records none.
+    """The inode and creation time of a folder. `created_ns` is 0 if the file system records none.
 
-    The inode alone proves nothing, because the next folder made after a deletion often gets the same one. The device
-    number is left out because it can change with a reboot.
+    The inode alone proves nothing, because a new folder often reuses the inode of a deleted one. The device number is
+    left out because it can change with a reboot.
     """
 
     inode: int
@@ -24,7 +24,7 @@ class FolderIdentity(NamedTuple):
 
 
 def identify_folder(folder: Path) -> FolderIdentity | None:
-    """The identity of a folder; None if it cannot be reached."""
+    """Return the identity of a folder, or None if it is inaccessible."""
     try:
         status = folder.stat()
     except (OSError, ValueError):
@@ -39,9 +39,9 @@ def _creation_time_ns(folder: Path, status: os.stat_result) -> int:
 
 
 def _ask_statx(folder: Path) -> int:
-    """The creation time on Linux, where `os.stat` does not report it."""
+    """Return the creation time on Linux, where `os.stat` does not report it."""
     try:
-        import ctypes  # optional in builds of Python
+        import ctypes  # some Python builds lack it
 
         statx = ctypes.CDLL(None).statx
     except (ImportError, OSError, AttributeError):

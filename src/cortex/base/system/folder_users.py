@@ -1,4 +1,4 @@
-"""Which other processes work in a folder."""
+"""Detection of other processes that are using a folder."""
 
 import os
 import shutil
@@ -13,16 +13,17 @@ _LSOF_SECONDS_MAX = 20
 
 
 class FolderUser(NamedTuple):
-    """A process, by its id and the name of its program."""
+    """A process id and its program's name."""
 
     pid: int
     name: str
 
 
 def find_folder_user(folder: Path) -> FolderUser | None:
-    """Another process whose working directory, program or open file is below `folder`, which is a real path.
+    """Find another process whose working directory, program or open file is inside `folder`, a resolved path.
 
-    Processes that this user may not inspect are missed. Windows reports none, and refuses to remove a folder in use.
+    Processes that this user may not inspect are missed. On Windows none is found, but Windows refuses to remove a
+    folder in use.
     """
     prefix = f"{folder}/"
     for pid, name, path in _read_proc() if (_PROC / "self/cwd").exists() else _read_lsof():
@@ -33,7 +34,7 @@ def find_folder_user(folder: Path) -> FolderUser | None:
 
 def _read_proc() -> Iterator[tuple[int, str, str]]:
     for process in _PROC.glob("[0-9]*"):
-        with suppress(OSError):  # it has ended, or is another user's
+        with suppress(OSError):  # the process has exited, or belongs to another user
             name = (process / "comm").read_text(errors="replace").strip()
             for link in (process / "cwd", process / "exe", *(process / "fd").iterdir()):
                 with suppress(OSError):

@@ -11,9 +11,9 @@ if TYPE_CHECKING:
 
 
 def open_client(tls: ssl.SSLContext | None, *, use_proxy: bool = False, **options: Any) -> "httpx2.AsyncClient":
-    """Create a client that follows no redirects, so that credentials go only to the server that they are meant for.
+    """Create a client that follows no redirects, so that credentials go only to the intended server.
 
-    Without `tls` it trusts no certificate, which saves the time to load them. `options` are those of httpx2.
+    Without `tls` it trusts no certificates, which saves the time to load them. `options` are passed to httpx2.
     """
     import httpx2  # slow to import, and servers need only `read_body`
 
@@ -22,7 +22,7 @@ def open_client(tls: ssl.SSLContext | None, *, use_proxy: bool = False, **option
 
 
 async def read_body(parts: AsyncIterable[bytes], bytes_max: int, name: str) -> bytes:
-    """Join the parts of a body. Raises TooLarge, with `name` as the subject, as soon as it exceeds the limit."""
+    """Join the parts of a body, and raise TooLarge as soon as it exceeds the limit. `name` is used in the error."""
     body = bytearray()
     async for part in parts:
         body += part

@@ -25,7 +25,7 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.version import __version__
 
-# HTTP requests of ours under way at a time, in one process.
+# The most concurrent requests in one process.
 POSTS_MAX = 64
 
 TEXT = "text/plain; charset=utf-8"
@@ -38,35 +38,35 @@ _room = threading.BoundedSemaphore(POSTS_MAX)
 
 
 class HttpReply(Struct, frozen=True):
-    """What came back. Any status is an answer, a redirect too."""
+    """An HTTP response with any status, including a redirect."""
 
     status: int
     body: bytes
-    # What the header Retry-After asks for; None without one that can be read.
+    # The value of the Retry-After header, or None if it is missing or invalid.
     retry_after_seconds: float | None = None
 
     def said(self) -> str:
-        """The beginning of the body, fit to be shown."""
+        """Return the start of the body, escaped for display."""
         text = self.body[: 4 * limits.WITNESS_SAID_CHARS].decode(errors="replace")
         return ascii(" ".join(text.split())[: limits.WITNESS_SAID_CHARS])
 
 
 class HttpFailure(Struct, frozen=True):
-    """That nothing whole came back: not in time, not at all (`why`, short, without the URL), or too much."""
+    """A request that timed out, could not connect, or got too large a response. `why` never includes the URL."""
 
     kind: Literal["slow", "unreachable", "large"]
     why: str = ""
 
 
 def host_of(url: str) -> str | None:
-    """The host and port of a URL, which may be shown. None for one that cannot be asked, or that holds a password."""
+    """Return a URL's host and port for display, or None if the URL is invalid or contains credentials."""
     try:
         parts = urlsplit(url)
         host, port = parts.hostname, parts.port
     except ValueError:
         return None
-    plain = _VISIBLE.fullmatch(url) is not None and len(url) <= limits.ENDPOINT_URL_CHARS_MAX
-    if not host or port == 0 or parts.scheme not in {"http", "https"} or "@" in parts.netloc or not plain:
+    is_printable = _VISIBLE.fullmatch(url) is not None and len(url) <= limits.ENDPOINT_URL_CHARS_MAX
+    if not host or port == 0 or parts.scheme not in {"http", "https"} or "@" in parts.netloc or not is_printable:
         return None
     return f"{host}:{port}" if port else host
 
@@ -81,38 +81,37 @@ def post(
     headers: Mapping[str, str] | None = None,
     trust: ssl.SSLContext | None = None,
 ) -> HttpReply | HttpFailure:
-    """Send `body`, of the content type `kind`, and read at most `most` bytes of the answer, all within the time.
+    """Send `body` with the content type `kind`, and read at most `max_bytes` of the response within `seconds`.
 
-    `trust` is whose certificates are believed, where not the system's.
+    The URL must pass `parse_host`. `trust` replaces the system's trusted certificates.
 
-    Only for URLs that `host_of` takes. Timeouts of sockets are for each step alone, so a thread does the asking, and
-    its connection is cut at the deadline. What cannot be cut (finding a host's address) may outlast that: no more than
-    POSTS_MAX threads are ever at it.
+    Socket timeouts apply to each step separately, so a thread sends the request and its connection is aborted at the
+    deadline. A DNS lookup cannot be aborted and may take longer, so at most POSTS_MAX threads run at once.
     """
-    assert host_of(url) is not None, "whoever names the URL is told what is wrong with it"
-    ends = time.monotonic() + seconds
+    assert host_of(url) is not None, "callers validate the URL"
+    deadline = time.monotonic() + seconds
     if not _room.acquire(timeout=max(0.0, seconds)):
         return HttpFailure("slow")
     handler = _AbortableHandler(trust)
-    sent = {"Content-Type": kind, "User-Agent": f"cortex/{__version__}", **(headers or {})}
+    all_headers = {"Content-Type": kind, "User-Agent": f"cortex/{__version__}", **(headers or {})}
     outcomes: list[HttpReply | HttpFailure] = []
 
-    def ask() -> None:
+    def send_request() -> None:
         try:
-            outcomes.append(_send(handler, urllib.request.Request(url, body, sent), most, ends))  # noqa: S310 - HTTP only
+            outcomes.append(_send(handler, urllib.request.Request(url, body, all_headers), most, deadline))  # noqa: S310 - HTTP only
         finally:
             handler.abort()
             _room.release()
 
-    thread = threading.Thread(target=ask, name="cortex-post", daemon=True)
+    thread = threading.Thread(target=send_request, name="cortex-post", daemon=True)
     try:
         thread.start()
-    except RuntimeError:  # no thread could be started
+    except RuntimeError:
         _room.release()
         return HttpFailure("unreachable", "no thread could be started")
     try:
-        thread.join(max(0.0, ends - time.monotonic()))
-        # Before the cut: what the thread finds after it is our own doing.
+        thread.join(max(0.0, deadline - time.monotonic()))
+        # Read the outcome before aborting, because the abort itself makes the thread report a failure.
         return outcomes[0] if outcomes else HttpFailure("slow")
     finally:
         handler.abort()
@@ -134,14 +133,16 @@ class _AbortableHandler(urllib.request.AbstractHTTPHandler):
         return self.do_open(_Connection, request, track=self._track)
 
     def https_open(self, request: urllib.request.Request) -> http.client.HTTPResponse:
-        return self.do_open(_SecureConnection, request, track=self._track, context=self._tls or _certificates())
+        return self.do_open(
+            _SecureConnection, request, track=self._track, context=self._tls or _load_default_tls_context()
+        )
 
     def abort(self) -> None:
         """End the connection, which interrupts any read or write."""
         with self._lock:
             self._is_aborted = True
             if self._socket is not None:
-                with suppress(OSError), self._socket:  # it may have ended already
+                with suppress(OSError), self._socket:  # the connection may already be closed
                     self._socket.shutdown(socket.SHUT_RDWR)
 
     def _track(self, connected: socket.socket) -> None:
@@ -153,7 +154,7 @@ class _AbortableHandler(urllib.request.AbstractHTTPHandler):
 
 
 class _Connection(http.client.HTTPConnection):
-    """Passes its socket to `track` before a proxy's tunnel or TLS is set up."""
+    """A connection that passes its socket to `track` before a proxy tunnel or TLS is set up."""
 
     def __init__(self, host: str, /, **options: Any) -> None:
         self._track = options.pop("track")
@@ -179,7 +180,7 @@ def _send(
         opener.add_handler(each)
     try:
         with opener.open(request, timeout=max(0.001, deadline - time.monotonic())) as response:
-            if (body := _read(response, max_bytes, deadline)) is None:
+            if (body := _read_body(response, max_bytes, deadline)) is None:
                 return HttpFailure("large")
             return HttpReply(response.status, body, _read_retry_after(response.headers))
     except TimeoutError:
@@ -192,7 +193,7 @@ def _send(
 
 
 def _read_retry_after(headers: http.client.HTTPMessage) -> float | None:
-    """Seconds or a date (RFC 9110, 10.2.3). A date counts from the server's own clock, which may differ from ours."""
+    """Parse Retry-After (RFC 9110, 10.2.3). A date is compared with the server's clock, which may differ from ours."""
     value = headers.get("Retry-After", "").strip()
     if _SECONDS.fullmatch(value):
         return float(value)
@@ -208,32 +209,32 @@ def _parse_date(value: str) -> float | None:
         return None
 
 
-def _read(answer: http.client.HTTPResponse, most: int, ends: float) -> bytes | None:
-    """The body, None where there is more of it than is read."""
+def _read_body(response: http.client.HTTPResponse, max_bytes: int, deadline: float) -> bytes | None:
+    """Return the body, or None if it exceeds `max_bytes`."""
     parts: list[bytes] = []
     size = 0
-    while part := answer.read1(_PART_BYTES):
+    while part := response.read1(_PART_BYTES):
         parts.append(part)
         size += len(part)
-        if size > most:
+        if size > max_bytes:
             return None
-        if time.monotonic() > ends:
+        if time.monotonic() > deadline:
             raise TimeoutError
-    if answer.length:  # read1 does not notice that the connection ended before Content-Length
-        raise http.client.IncompleteRead(b"".join(parts), answer.length)
+    if response.length:  # read1 does not notice that the connection ended before Content-Length
+        raise http.client.IncompleteRead(b"".join(parts), response.length)
     return b"".join(parts)
 
 
 @functools.cache
-def _certificates() -> ssl.SSLContext:
-    """What HTTPS believes: the system's certificates. Made once, since to read them takes a while."""
+def _load_default_tls_context() -> ssl.SSLContext:
+    """Return a TLS context that trusts the system's certificates. It is cached, since loading them is slow."""
     context = ssl.create_default_context()
     context.set_alpn_protocols(["http/1.1"])
     return context
 
 
 def is_here(url: str) -> bool:
-    """Whether it is this machine, which is asked directly: a proxy has no business with what never leaves it."""
+    """Check whether a URL points to this machine. Such requests bypass proxies."""
     host = urlsplit(url).hostname or ""
     try:
         return ipaddress.ip_address(host).is_loopback

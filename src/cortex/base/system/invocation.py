@@ -18,24 +18,24 @@ StreamName = Literal["stdin", "stdout", "stderr"]
 
 
 class RunLocally(BaseException):
-    """The resident process hands a command back to its client. Like KeyboardInterrupt, it is not for handlers."""
+    """A signal to hand a command back to its client. Like KeyboardInterrupt, it bypasses `except Exception`."""
 
 
 class Invocation:
     """A command that runs in a process of its own."""
 
     is_forwarded = False
-    # Whether the command could have been forwarded, and found no resident process.
+    # True if the command could have been forwarded, but found no resident process.
     wants_resident = False
-    # Whether a resident process began this command and did not finish it.
+    # True if a resident process began this command and did not finish it.
     is_retry = False
-    # Draws progress on the client's terminal; None where this process draws it.
+    # Shows progress on the client's terminal. None if this process shows it.
     send_progress: Progress | None = None
-    # Whether a forwarded command's client has its answer, or has left. A process of its own would have ended.
+    # True once a forwarded command's client has its response or has disconnected.
     is_over = False
 
     def __init__(self) -> None:
-        # The arguments of each process that the client of a forwarded hook is to start.
+        # The arguments of each process that the client of a forwarded hook must start.
         self.launches: list[tuple[Any, ...]] = []
 
     @property
@@ -45,21 +45,20 @@ class Invocation:
 
     @property
     def environ(self) -> MutableMapping[str, str]:
-        """The environment variables."""
         return os.environ
 
     def find_folder(self) -> Path:
-        """The working directory. Raises OSError if it was deleted."""
+        """Return the working directory. Raises OSError if it was deleted."""
         return Path.cwd()  # noqa: TID251
 
     def get_stream(self, name: StreamName) -> TextIO | None:
-        """A standard stream; None if it is closed."""
+        """Return a standard stream, or None if it is closed."""
         stream: TextIO | None = getattr(sys, name)
         return stream
 
     def measure_width(self) -> int:
-        """The number of columns of the terminal."""
-        import shutil  # hooks have no terminal, and no time to import it
+        """Return the terminal's width in columns."""
+        import shutil  # slow to import, and hooks have no terminal
 
         return shutil.get_terminal_size().columns
 
@@ -67,10 +66,10 @@ class Invocation:
         """Begin work on these files. A forwarded command raises RunLocally unless its client may write them."""
 
     def wait_for_turn(self) -> None:
-        """Wait until few other commands have a database open. A process of its own has no others."""
+        """Wait until few enough other commands have a database open. Only forwarded commands have to wait."""
 
     def on_interrupt(self, stop: Callable[[], object]) -> AbstractContextManager[None]:
-        """Call `stop` from another thread if the client leaves. A process of its own gets Ctrl-C instead."""
+        """Call `stop` from another thread if the client disconnects. A standalone command gets Ctrl-C instead."""
         return nullcontext()
 
 
@@ -82,7 +81,8 @@ class _Environ(Mapping[str, str]):
     def __getitem__(self, name: str) -> str:
         return CURRENT.get().environ[name]
 
-    def get(self, name: str, default: Any = None, /) -> Any:  # the settings ask for a hundred that are not set
+    # Overridden for speed: settings look up a hundred unset names.
+    def get(self, name: str, default: Any = None, /) -> Any:
         return CURRENT.get().environ.get(name, default)
 
     def __iter__(self) -> Iterator[str]:
@@ -92,17 +92,17 @@ class _Environ(Mapping[str, str]):
         return len(CURRENT.get().environ)
 
 
-# Use this instead of `os.environ` wherever a command or hook may get.
+# Use this instead of `os.environ` in all code that a command or hook can reach.
 ENVIRON: Mapping[str, str] = _Environ()
 
 
 def current_folder() -> Path:
-    """The command's working directory. Raises OSError if it was deleted."""
+    """Return the command's working directory. Raises OSError if it was deleted."""
     return CURRENT.get().find_folder()
 
 
 def locate_folder() -> Path:
-    """A path to the working directory. In a process of its own it is relative, and so follows a change of directory."""
+    """Return a path to the working directory. In a standalone command it is relative, so it follows `os.chdir`."""
     return current_folder() if CURRENT.get().is_forwarded else Path()
 
 
@@ -112,12 +112,12 @@ def make_absolute(path: Path) -> Path:
 
 
 def get_stream(name: StreamName) -> TextIO | None:
-    """A standard stream of the command; None if it is closed."""
+    """Return a standard stream of the command, or None if it is closed."""
     return CURRENT.get().get_stream(name)
 
 
 def require_client() -> None:
-    """Stop a thread that has outlived its forwarded command, before it records an answer that was never given."""
+    """Stop a thread that has outlived its forwarded command, before it records a response that was never sent."""
     if CURRENT.get().is_over:
         raise RunLocally
 

@@ -1,4 +1,4 @@
-"""The machine that we are on: what it and who works at it are called, and what this process may use of it."""
+"""The names of this machine and its user, and the cores and memory that this process uses."""
 
 import getpass
 import os
@@ -11,48 +11,47 @@ from cortex.base.system.invocation import ENVIRON
 # The variables that name the user, in the order in which `getpass` reads them.
 USER_VARIABLES = ("LOGNAME", "USER", "LNAME", "USERNAME")
 
-# The numbers of `M_ARENA_MAX` and `M_MMAP_THRESHOLD` in glibc's malloc.h.
-_ARENAS_MAX = -8
-_MAP_FROM = -3
+# The `mallopt` parameters, from glibc's malloc.h.
+_M_ARENA_MAX = -8
+_M_MMAP_THRESHOLD = -3
 _LARGE_BLOCK_BYTES = 256 << 10
 
 
 def machine_name() -> str:
-    """What the machine is called, without a domain: some networks give it one, and others none."""
-    called = os.environ.get("COMPUTERNAME", "") if os.name == "nt" else os.uname().nodename
-    return called.partition(".")[0]
+    """Return the host name without its domain, which changes from one network to the next."""
+    host_name = os.environ.get("COMPUTERNAME", "") if os.name == "nt" else os.uname().nodename
+    return host_name.partition(".")[0]
 
 
 def name_agent_here(client: str) -> str:
-    """The name of a client's agent on this machine: `claude-code@laptop`."""
+    """Return the name of a client's agent on this machine, such as `claude-code@laptop`."""
     plain = re.sub(r"[^A-Za-z0-9_-]+", "-", machine_name()).strip("-")
     return f"{client}@{plain}"[: limits.AGENT_CHARS_MAX] if plain else client
 
 
 def user_name() -> str:
-    """Whom this process works for."""
     try:
         return next(filter(None, map(ENVIRON.get, USER_VARIABLES)), None) or getpass.getuser()
     except (OSError, KeyError):
-        return "unknown"  # containers may run under a number that has no name
+        return "unknown"  # containers may run under a user id that has no name
 
 
 def cores() -> int:
-    """How many cores this process may run on, where the system tells; else how many there are."""
+    """Return the number of cores that this process may use, or of all cores if the system does not report that."""
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1
 
 
 def save_memory(*, small: bool = False) -> None:
-    """Let threads take their memory from as many places as there are cores. To be called before there are any threads.
+    """Limit glibc's malloc arenas to one per core. Call this before any thread starts.
 
-    glibc gives each thread a place of its own, and what is freed there stays with it: 20 MiB in a busy node.
-    On a `small` device all threads share one, and large blocks go back to the system as soon as they are freed.
+    By default each thread gets its own arena and keeps what is freed there, which costs 20 MiB in a busy server. On a
+    `small` device all threads share one arena, and large blocks return to the system as soon as they are freed.
     """
-    import ctypes  # no other process waits for it to be imported
+    import ctypes  # slow to import
 
-    if sys.platform == "linux" and (choose := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
-        choose(_ARENAS_MAX, 1 if small else cores())
+    if sys.platform == "linux" and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+        mallopt(_M_ARENA_MAX, 1 if small else cores())
         if small:
-            choose(_MAP_FROM, _LARGE_BLOCK_BYTES)
+            mallopt(_M_MMAP_THRESHOLD, _LARGE_BLOCK_BYTES)

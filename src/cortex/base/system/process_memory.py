@@ -1,4 +1,4 @@
-"""How much memory this process has, and giving back what it does not use."""
+"""Measuring and releasing this process's memory."""
 
 import gc
 import os
@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 def resident_mb(pid: int | None = None) -> float | None:
-    """The memory that a process has, by default this one, in MiB; None where the system does not tell it."""
+    """Return the resident memory of a process (by default this one) in MiB, or None if it is not available."""
     try:
         pages = int(Path(f"/proc/{pid or 'self'}/statm").read_text().split()[1])
     except (OSError, ValueError, IndexError):
@@ -17,16 +17,16 @@ def resident_mb(pid: int | None = None) -> float | None:
 
 
 def container_room_mb(cgroup: Path = Path("/sys/fs/cgroup")) -> int | None:
-    """What the processes of this container leave of its memory limit, in MiB; None where there is no limit to read."""
+    """Return the unused part of this container's memory limit in MiB, or None if no limit can be read."""
     for limit, used in ((cgroup / "memory.max", "anon"), (cgroup / "memory" / "memory.limit_in_bytes", "total_rss")):
-        with suppress(OSError, ValueError):  # the other version of cgroups, or the limit "max"
-            figures = limit.with_name("memory.stat").read_text().split()
-            return (int(limit.read_text()) - int(figures[figures.index(used) + 1])) >> 20
+        with suppress(OSError, ValueError):  # the other cgroup version is in use, or the limit is "max"
+            stats = limit.with_name("memory.stat").read_text().split()
+            return (int(limit.read_text()) - int(stats[stats.index(used) + 1])) >> 20
     return None
 
 
 def trim() -> None:
-    """Give memory that is not used back to the system, where its C library can."""
+    """Return unused memory to the system, if the C library supports it."""
     gc.collect()
     if sys.platform == "linux":
         import ctypes  # slow to load, and a command never trims

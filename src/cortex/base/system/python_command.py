@@ -4,7 +4,7 @@ import sys
 
 
 def build_python_command(*arguments: str, interpreter: str | None = None) -> list[str]:
-    """Run Python with these arguments, such as `"-m", module`. The default interpreter is this process's own.
+    """Return a command that runs Python with these arguments, by default with this process's interpreter.
 
     `-P` keeps the working directory off the module path. Otherwise a `secrets.py` in the user's folder would run.
     """

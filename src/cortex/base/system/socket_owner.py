@@ -1,4 +1,4 @@
-"""Whether a TCP connection on IPv4 loopback was opened by this user."""
+"""A check that this user opened a TCP connection on IPv4 loopback."""
 
 import os
 import platform
@@ -18,7 +18,7 @@ _LSOF_SECONDS_MAX = 10
 
 
 def is_own_connection(client: Address, server: Address) -> bool:
-    """Whether a process of this user holds the client's end. False if the system does not show that end."""
+    """Check whether this user owns the client's socket. Return False if the system does not list that socket."""
     if sys.platform == "win32":
         return False
     if not (_PROC_NET / "tcp").exists():
@@ -30,15 +30,15 @@ def is_own_connection(client: Address, server: Address) -> bool:
 
 
 def can_identify_browser() -> bool:
-    """Whether `is_own_connection` would recognize this user's browser. It is tried on a connection to this process."""
+    """Check whether `is_own_connection` would recognize this user's browser, by trying it on a test connection."""
     if is_wsl():
-        return False  # the browser is a Windows process, which a relay connects
+        return False  # the browser is a Windows process that connects through a relay
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
         return is_own_connection(client.getsockname(), server.getsockname())
 
 
 def is_wsl() -> bool:
-    """Whether this is the Windows Subsystem for Linux."""
+    """Check whether this is the Windows Subsystem for Linux."""
     return "microsoft" in platform.release().lower()
 
 
@@ -58,7 +58,7 @@ def _read_owner(client: Address, server: Address) -> int | None:
 
 
 def _format_address(address: Address, prefix: bytes) -> str:
-    """An address as /proc/net writes it: 32-bit words in the machine's byte order, then the port."""
+    """Format an address like /proc/net: 32-bit words in the machine's byte order, then the port."""
     packed = prefix + socket.inet_aton(address[0])
     words = (int.from_bytes(packed[start : start + 4], sys.byteorder) for start in range(0, len(packed), 4))
     return "".join(f"{word:08X}" for word in words) + f":{address[1]:04X}"

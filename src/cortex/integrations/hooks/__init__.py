@@ -1,1 +1,1 @@
-"""What runs when a host tells that a session began, was compacted or ended: `cortex hook HOST EVENT`."""
+"""The command `cortex hook HOST EVENT`, which a client runs on events such as a session start or a new prompt."""

@@ -1,4 +1,4 @@
-"""Add what a hook tells or saves to the activity record."""
+"""Recording of hook replies and captured facts in the activity record."""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -15,17 +15,17 @@ from cortex.settings import Settings
 
 
 def note_use(chosen: Settings, event: Event, project: str) -> None:
-    """Note that the client has used the memory, and whether its hooks keep sessions."""
+    """Record that the client has used the memory, and whether its hooks save sessions."""
     record = ActivityRecord.locate(chosen)
     record.mark("used", event.host)
-    with suppress(OSError):  # the mark stays, so less is recorded
+    with suppress(OSError):  # the previous setting stays in effect, so at worst less is recorded
         keeping.follow_hook(record, event.host, project, keep=event.keeps)
 
 
 def record_reply(
     chosen: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Iterable[Revised] = ()
 ) -> None:
-    """Record the facts and the size of a text that goes to the model, unless the hook keeps nothing."""
+    """Record the facts and the size of a reply to the model, unless the hook was installed with --no-keep."""
     invocation.require_client()
     if event.keeps:
         reply = RecordedEvent(
@@ -58,7 +58,7 @@ def record_capture(chosen: Settings, host: str, session: str, project: str, fact
 
 
 def _name_agent(chosen: Settings, host: str) -> str:
-    """The name that `install` gives the client's server."""
+    """Return the agent name that `install` gives to the client's MCP server."""
     return (chosen.agent if chosen.url is not None else None) or clients.agent_name(host)
 
 

@@ -1,4 +1,4 @@
-"""What anchors add to hooks. They are checked on this machine, also where the facts come from a node."""
+"""Anchored facts in hook replies. Anchors are checked on this machine, even if the facts come from a server."""
 
 import time
 import zlib
@@ -16,13 +16,13 @@ from cortex.memory.prompts.selection import HookFacts
 from cortex.memory.recall.arranging import resolve_later
 from cortex.settings import Settings
 
-# After this a briefing goes out with its anchors unchecked.
+# After this time, the briefing is sent with its anchors unchecked.
 CHECK_SECONDS = 0.5 * limits.HOOK_SECONDS
 _SHOWN_CHARS_MAX = 300
 
 
 def arrange_briefing(settings: Settings, event: Event, found: HookFacts, anchored: Sequence[Fact]) -> list[Fact]:
-    """The found facts with their anchors' states, and those of `anchored` that are about the work in the folder."""
+    """Add anchor states to the selected facts, and add the `anchored` facts about the folder's current work."""
     anchors = BriefingAnchors()
     if settings.code_enabled != "off":
         deadline = time.monotonic() + CHECK_SECONDS
@@ -35,13 +35,13 @@ def arrange_briefing(settings: Settings, event: Event, found: HookFacts, anchore
 def list_edit_lines(
     questions: HookQuestions, anchored: HookFacts, paths: list[Path]
 ) -> Iterator[tuple[int, list[FactLine]]]:
-    """For each fact about the code that an edit changed, the lines of its later facts and its own.
+    """For each fact about code that an edit changed, yield a checksum and the lines of its newer facts and its own.
 
-    The checksum changes when the fact is news again.
+    The checksum changes when the fact should be shown again.
     """
     states = questions.select_edited(stored.collect_records(anchored.facts), paths)
     citing = stored.select_citing(anchored.facts, states)
     later = resolve_later(anchored.facts, anchored.later)
     for group in group_lines(citing, later, times.parse(times.now()), _SHOWN_CHARS_MAX):
-        news = [(fact.id, fact.revision, [anchor.state for anchor in fact.anchors]) for fact, _ in group]
-        yield zlib.crc32(repr(news).encode()), group
+        versions = [(fact.id, fact.revision, [anchor.state for anchor in fact.anchors]) for fact, _ in group]
+        yield zlib.crc32(repr(versions).encode()), group

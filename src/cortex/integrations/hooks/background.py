@@ -1,4 +1,4 @@
-"""Processes that go on when the hook and its host have ended."""
+"""Background processes that outlive the hook and its client."""
 
 import os
 from collections.abc import Mapping
@@ -9,14 +9,15 @@ from cortex.base.system.python_command import build_python_command
 
 
 def save(home: Path) -> None:
-    """Start the one that saves what waits."""
+    """Start the process that saves the queued entries."""
     start_command(home, "hook", "--waiting", "--unless-busy")
 
 
 def start_command(folder: Path, *arguments: str, output: Path | None = None) -> None:
-    """Start `cortex` with these arguments in a folder, with its standard output in the file `output`.
+    """Start `cortex` with these arguments in a folder, and write its standard output to the file `output`.
 
-    The client of a forwarded hook starts it, so that it gets the client's sandbox and not the resident process's.
+    For a forwarded hook, the hook's own process starts it, so that it runs in that sandbox and not the resident
+    process's.
     """
     current = invocation.CURRENT.get()
     launch = str(folder), arguments, dict(current.environ), str(output or os.devnull)
@@ -27,7 +28,7 @@ def start_command(folder: Path, *arguments: str, output: Path | None = None) -> 
 
 
 def launch_command(folder: str, arguments: tuple[str, ...], environ: Mapping[str, str], output: str) -> None:
-    """Start the process of `start_command` as a child of this one."""
+    """Start a process for `start_command` as a child of this one."""
     from cortex.base.system.child_process import start_process  # most hooks start no process
 
     with Path(output).open("wb") as file:

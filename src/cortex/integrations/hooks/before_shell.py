@@ -1,6 +1,6 @@
-"""The hook before a shell command keeps the uncommitted files, which the command may destroy.
+"""The hook before a shell command, which saves the uncommitted files that the command might destroy.
 
-It does not use the worker: that may not be running, and a command must not wait for it to start.
+It does not use the code worker, because a command must not wait for the worker to start.
 """
 
 from pathlib import Path
@@ -13,15 +13,15 @@ from cortex.code.workspaces.locating import locate_folder
 
 
 def keep_work(folders: list[Path], flags: dict[str, str], deadline: float) -> None:
-    """Keep the trees of these folders. Only the first, in which the command starts, may become a new workspace."""
+    """Save the uncommitted files of these folders. Only the first, where the command starts, may become a workspace."""
     chosen = settings.load(flags=flags, cwd=folders[0])
     if chosen.code_enabled == "off" or not chosen.code_versions_mb:
         return
     records = registry.list_workspaces(chosen.code_folder).workspaces
     locations = dict.fromkeys(locate_folder(real_path(folder), records) for folder in folders)
-    for place, location in enumerate(locations):
+    for position, location in enumerate(locations):
         record = next(filter(location.belongs_to, records), None)
-        if record is None and place == 0 and location.git_folder:
+        if record is None and position == 0 and location.git_folder:
             project = settings.default_project(chosen, folders[0])
             record = registry.adopt_workspace(chosen.code_folder, location, project)
             records = [*records, record]

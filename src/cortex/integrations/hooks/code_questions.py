@@ -1,4 +1,4 @@
-"""The questions that hooks put to code memory, without ever waiting for an index."""
+"""The code memory queries of hooks, which never wait for indexing to finish."""
 
 import contextvars
 import queue
@@ -21,16 +21,16 @@ from cortex.settings import Settings, default_project
 
 R = TypeVar("R", bound=Struct)
 
-# With more files than this left to index, a hook leaves at once instead of waiting for its deadline.
+# If more files than this remain to be indexed, a hook gives up at once instead of waiting for its deadline.
 AWAITED_FILES_MAX = 150
 
 
-class _IndexingTakesLong(TimeoutError):
-    """The job is running, and has too many files left to be waited for."""
+class _SlowIndexing(TimeoutError):
+    """The job is running, but has too many files left to wait for."""
 
 
 class HookQuestions:
-    """Asks about the tree of a folder, as the host's agent: that is the author of what a question finds changed."""
+    """Queries about a folder's tree. They run as the client's agent, to whom any changes they find are attributed."""
 
     def __init__(self, settings: Settings, host: str, folder: Path, deadline: float, *, may_register: bool) -> None:
         self._settings, self._folder, self._deadline = settings, folder, deadline
@@ -43,23 +43,24 @@ class HookQuestions:
         )
 
     def draw_map(self, late_map: Path) -> str | None:
-        """The map, or an empty text without one. None if it takes too long.
+        """Return the code map, an empty text if there is none, or None if it takes too long.
 
-        A command then writes it to `late_map`. That is not done while the worker builds a large index, which is when
-        memory is shortest: a later hook asks again.
+        After a timeout, a background command writes the map to `late_map`. That is skipped while the worker builds a
+        large index, because RAM is scarcest then. A later hook asks again.
         """
         try:
             answer = self._ask(DrawCodeMap(), detached=True)
         except TimeoutError as error:
-            is_worker_indexing = isinstance(error, _IndexingTakesLong) and self._client.uses_worker
-            if self._caller.may_register and not is_worker_indexing:  # the command would adopt any folder
+            is_worker_indexing = isinstance(error, _SlowIndexing) and self._client.uses_worker
+            # the command would register any folder as a workspace
+            if self._caller.may_register and not is_worker_indexing:
                 options = f"--db={self._settings.db}", f"--project={self._caller.project}", "--json"
                 background.start_command(self._folder, "code", "map", *options, output=late_map)
             return None
         return answer.text if answer else ""
 
     def describe_edit(self, paths: list[Path]) -> list[str]:
-        """What the edit of these files touches; without any, that of the files that changed last."""
+        """Describe the effects of editing these files. Without paths, use the most recently changed files."""
         try:
             answer = self._ask(DescribeEdit(paths=[str(path) for path in paths[:EDITED_FILES_MAX]]), detached=True)
         except TimeoutError:
@@ -67,49 +68,49 @@ class HookQuestions:
         return answer.lines if answer else []
 
     def check_anchors(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
-        """The states of records; none if they are not known in time."""
+        """Return the anchor states of the records, or {} if they are not known in time."""
         answer = self._try_asking(CheckAnchors(records=records)) if records else None
         return answer.by_record if answer else {}
 
     def select_anchors(self, records: list[AnchorRecord], paths: list[Path]) -> dict[AnchorRecord, Anchor]:
-        """The states of the records that lead into these files; without any, into those that are being worked on."""
+        """Return the states of the records that cite these files. Without paths, use the files being worked on."""
         answer = self._try_asking(SelectAnchors(records=records, paths=list(map(str, paths)))) if records else None
         return answer.by_record if answer else {}
 
     def select_edited(self, records: list[AnchorRecord], paths: list[Path]) -> dict[AnchorRecord, Anchor]:
-        """The states of the records whose code the edit of these files changed; without any, that of any file."""
+        """Return the states of the records whose code the edit of these files changed. Without paths, use all files."""
         answer = (
             self._try_asking(SelectEditedAnchors(records=records, paths=list(map(str, paths)))) if records else None
         )
         return answer.by_record if answer else {}
 
     def list_touched(self, paths: list[Path], since: str | None) -> list[str]:
-        """The units of these files that changed since a revision; none if that cannot be told."""
+        """Return the symbols in these files that changed since a revision, or [] if that is unknown."""
         answer = self._try_asking(ListTouchedUnits(paths=list(map(str, paths)), since=since))
         return answer.addresses if answer else []
 
     def _try_asking(self, job: Job[R]) -> R | None:
-        """For what only adds to facts: they are told and saved even if code memory fails."""
+        """Run an optional query and return None on failure, so that facts are still shown and saved."""
         try:
             return self._ask(job, detached=False)
         except TimeoutError:
             return None
         except CortexError as error:
-            error_log.write_line(self._settings.home, f"code memory did not answer: {error.message}")
+            error_log.write_line(self._settings.home, f"a code memory query failed: {error.message}")
             return None
 
     def _ask(self, job: Job[R], *, detached: bool) -> R | None:
-        """The result; None in a plain folder that is no workspace. Raises TimeoutError."""
+        """Return a job's result, or None in a folder that is not a workspace. Raises TimeoutError."""
         outcomes: queue.SimpleQueue[R | BaseException] = queue.SimpleQueue()
 
         def leave_if_long(done: int, total: int, _label: str) -> None:
             if total - done > AWAITED_FILES_MAX:
-                outcomes.put(_IndexingTakesLong())
+                outcomes.put(_SlowIndexing())
 
         def run() -> None:
             try:
                 outcomes.put(self._client.run(job, self._caller, leave_if_long, detached=detached))
-            except BaseException as error:  # noqa: BLE001 - raised again in the thread that waits
+            except BaseException as error:  # noqa: BLE001  # raised again in the waiting thread
                 outcomes.put(error)
 
         threading.Thread(target=contextvars.copy_context().run, args=(run,), daemon=True).start()

@@ -1,7 +1,6 @@
-"""`cortex hook HOST EVENT`: what the model is to know on standard output, or nothing.
+"""The entry point of `cortex hook HOST EVENT`, which prints context for the model, or nothing.
 
-A host waits for this process. It starts without click and without the operations, whose import takes longer than all
-that is done here.
+The client waits for this process, so it avoids click and the operations. Importing them takes longer than the hook.
 """
 
 import contextvars
@@ -22,57 +21,58 @@ from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import error_log, events, hub_sync, output, save_queue, sessions
 
-# What is read of what a host says.
+# The most input that is read from the client.
 HOOK_EVENT_BYTES_MAX = 4 << 20
 
 _OPTIONS = ("--home", "--db", "--url", "--project")
-# In the command of hooks that only tell what is known.
+# The option for hooks that only recall facts and save nothing.
 NO_KEEP = "--no-keep"
-# In the command of hooks that also speak of the code.
+# The option for hooks that also describe the code.
 CODE = "--code"
-# In the command of hooks that also follow the memory folders of Claude Code and Codex.
+# The option for hooks that also follow the memory folders of Claude Code and Codex.
 FOLLOW_MEMORY = "--follow-memory"
-# What code memory has not answered by then is left out, so that the rest is still in time.
+# Code memory results that take longer are omitted, so that the rest of the reply is still in time.
 CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
-# Cursor also runs the hooks of Claude Code. Before a command it takes exit code 0 for a permission decision, and
-# blocks the command if the reply has none. It ignores a hook that exits with any code other than 0 and 2.
+# Cursor also runs Claude Code's hooks. Before a command, it treats exit code 0 as a permission decision, and blocks the
+# command if the reply contains none. It ignores a hook that exits with any code other than 0 and 2.
 _CURSOR_NO_DECISION = 1
 _NOTE_MISS_SECONDS = 0.5
 
 
 def run(words: list[str]) -> NoReturn:
-    """Answer one event, within HOOK_SECONDS, or save what waits; then end the process.
+    """Handle one event within HOOK_SECONDS, or save the queue, then exit.
 
-    `words` are those after `cortex hook`.
+    `words` are the arguments after `cortex hook`.
     """
     code = answer(words)
-    if "--waiting" not in words and invocation.OWN.wants_resident:  # afterwards, so that the answer is not delayed
-        with suppress(CortexError):  # bad settings were reported
+    if "--waiting" not in words and invocation.OWN.wants_resident:  # afterwards, so that the reply is not delayed
+        with suppress(CortexError):  # invalid settings were already logged
             resident.start_if_wanted(settings.load(flags=split_options(words)[1]))
-    # Python would first take apart all that it imported, and abort where a thread still reads standard input.
+    # A normal exit would spend time tearing down modules, and would abort if a thread is still reading standard input.
     os._exit(code)
 
 
 def answer(words: list[str]) -> int:
-    """As `run`, but return the exit code."""
-    current, (plain, flags) = invocation.CURRENT.get(), split_options(words)
+    """Like `run`, but return the exit code."""
+    current, (arguments, flags) = invocation.CURRENT.get(), split_options(words)
     if home := flags.get("home"):
-        current.environ["CORTEX_HOME"] = home  # for all that is done here, and for the process that saves
-    is_shell = any(events.action_for(word) == "shell" for word in plain[1:2])
+        current.environ["CORTEX_HOME"] = home  # applies to this hook and to the process that saves
+    is_shell = any(events.action_for(word) == "shell" for word in arguments[1:2])
     if current.is_forwarded:
         _admit(flags, is_shell=is_shell)
     if words[:1] == ["--waiting"]:
-        _try(words, lambda: _save_waiting(patient="--unless-busy" not in words))
+        _run_logging_errors(words, lambda: _save_waiting(patient="--unless-busy" not in words))
     elif is_shell:
         return answer_shell(words, _standard_input)
     else:
-        _tell(words)
+        _print_reply(words)
     return 0
 
 
 def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
     """Accept a hook in the resident process, or raise RunLocally."""
-    # The temporary folder is never adopted as a workspace, and Python keeps it for the whole process.
+    # The temporary folder must never become a workspace. Python caches its path per process, so the client's must
+    # match.
     if is_shell and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
         raise invocation.RunLocally
     try:
@@ -82,41 +82,40 @@ def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
 
 
 def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: float = limits.HOOK_SECONDS) -> int:
-    """Keep the uncommitted files before a shell command, and return the exit code. Prints nothing."""
-    plain, flags = split_options(words)
+    """Save the uncommitted files before a shell command, and return the exit code. Prints nothing."""
+    arguments, flags = split_options(words)
     deadline = time.monotonic() + seconds
-    hosts = ["cursor" if "CURSOR_VERSION" in invocation.ENVIRON else plain[0]]
+    hosts = ["cursor" if "CURSOR_VERSION" in invocation.ENVIRON else arguments[0]]
     finished = threading.Event()
 
-    def keep() -> None:
-        event = _read_event(plain, read_input)
+    def save_files() -> None:
+        event = _read_event(arguments, read_input)
         hosts.append(event.host)
         _keep_work(event, flags, deadline)
         finished.set()
 
-    _run_bounded(words, keep, seconds)
+    _run_bounded(words, save_files, seconds)
     if not finished.is_set():
         _run_bounded(words, lambda: _note_miss(flags), _NOTE_MISS_SECONDS)
     return _CURSOR_NO_DECISION if "cursor" in hosts else 0
 
 
-def _tell(words: list[str]) -> None:
-    """Print the answer to an event."""
-    said: list[str] = []
-    _run_bounded(words, lambda: said.extend(_answer(words)), limits.HOOK_SECONDS)
-    if said and (stdout := invocation.get_stream("stdout")) is not None:
-        with suppress(OSError):  # the host has gone
-            stdout.buffer.write(said[0].encode("utf-8", "replace") + b"\n")
+def _print_reply(words: list[str]) -> None:
+    replies: list[str] = []
+    _run_bounded(words, lambda: replies.extend(_answer(words)), limits.HOOK_SECONDS)
+    if replies and (stdout := invocation.get_stream("stdout")) is not None:
+        with suppress(OSError):  # the client has exited
+            stdout.buffer.write(replies[0].encode("utf-8", "replace") + b"\n")
             stdout.buffer.flush()
 
 
 def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> None:
-    """Run `work` in a thread, since standard input, a lock or a disk may block it for ever."""
+    """Run `work` in a thread with a time limit, since standard input, a lock or a disk may block forever."""
     is_handed_back = threading.Event()
 
     def attempt() -> None:
         try:
-            _try(words, work)
+            _run_logging_errors(words, work)
         except invocation.RunLocally:
             is_handed_back.set()
 
@@ -126,72 +125,75 @@ def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> 
     if is_handed_back.is_set():
         raise invocation.RunLocally
     if thread.is_alive():
-        _write_down(words, f"no answer within {seconds} s")
+        _log_error(words, f"timed out after {seconds} s")
 
 
-def _try(words: list[str], work: Callable[[], None]) -> None:
-    """Do the work; what goes wrong is written down."""
+def _run_logging_errors(words: list[str], work: Callable[[], None]) -> None:
     try:
         work()
-    except Exception as error:  # noqa: BLE001 - nobody sees what a hook says of errors; `cortex doctor` tells them
-        _write_down(words, error.message if isinstance(error, CortexError) else f"{type(error).__name__}: {error}")
+    except Exception as error:  # noqa: BLE001  # clients hide hook errors, so `cortex doctor` reports them
+        _log_error(words, error.message if isinstance(error, CortexError) else f"{type(error).__name__}: {error}")
 
 
-def _write_down(words: list[str], told: str) -> None:
-    with suppress(CortexError):  # no folder of Cortex is known
-        error_log.write_line(settings.home(), f"{' '.join(words)}: {told}")
+def _log_error(words: list[str], message: str) -> None:
+    with suppress(CortexError):  # the Cortex home is unknown
+        error_log.write_line(settings.home(), f"{' '.join(words)}: {message}")
 
 
 def _save_waiting(*, patient: bool) -> None:
-    """Save what waits. Where another process is at it, that one saves it all; who is `patient` waits until it has."""
-    gc.enable()  # it may read long transcripts
-    from cortex.retrieval.embed.choose import share_resident_model  # other hooks embed nothing themselves
+    """Save the queue. If another process is saving, leave the queue to it, or with `patient` wait for it."""
+    gc.enable()  # saving may read long transcripts
+    from cortex.retrieval.embed.choose import share_resident_model  # other hooks do not embed
 
     share_resident_model(may_start=False)
     home = settings.home()
     failed: set[Path] = set()
-    left = True
-    while left:
-        with save_queue.save_lock(home, patient=patient) as ours:
-            if not ours:
+    has_more = True
+    while has_more:
+        with save_queue.save_lock(home, patient=patient) as is_acquired:
+            if not is_acquired:
                 return
-            from cortex.integrations.hooks import save  # opens the memory, for which no hook has the time
+            # opens the database for writing, which is too slow for other hooks
+            from cortex.integrations.hooks import save
 
             failed |= save.save_waiting(home)
-        # Looked at when the turn is over: whoever came until then found us at work and went.
-        left = bool(save_queue.queued_paths(home) - failed)
+        # Check after releasing the lock: a process that arrived meanwhile found it taken and left its entry to this
+        # one.
+        has_more = bool(save_queue.queued_paths(home) - failed)
 
 
 def _answer(words: list[str]) -> list[str]:
-    """Do what an event asks for, and return what is to be printed, if anything."""
+    """Handle an event, and return the reply to print, if any."""
     deadline = time.monotonic() + CODE_SECONDS
-    plain, flags = split_options(words)
-    event = _read_event(plain, _standard_input)._replace(keeps=NO_KEEP not in words)
-    deed = events.action_for(event.name) or ""
+    arguments, flags = split_options(words)
+    event = _read_event(arguments, _standard_input)._replace(keeps=NO_KEEP not in words)
+    action = events.action_for(event.name) or ""
     if invocation.CURRENT.get().is_retry:
-        _try(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
+        _run_logging_errors(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
     texts: list[str] = []
     notices: list[str] = []
     notes: list[str] = []
-    if deed == "recall":
-        _try(words, lambda: _mention_review(event, flags, notes, notices))
-    if deed != "edit":
-        _try(words, lambda: texts.extend(_act(words, event, deed, flags, notes)))
-    if deed == "prompt" and NO_KEEP not in words:
-        _try(words, lambda: _capture_rules(event, flags, texts, notices))
-    if deed == "edit" or CODE in words:
-        from cortex.integrations.hooks import code_notes  # without code memory no hook pays for it
+    if action == "recall":
+        _run_logging_errors(words, lambda: _mention_review(event, flags, notes, notices))
+    if action != "edit":
+        _run_logging_errors(words, lambda: texts.extend(_run_action(words, event, action, flags, notes)))
+    if action == "prompt" and NO_KEEP not in words:
+        _run_logging_errors(words, lambda: _capture_rules(event, flags, texts, notices))
+    if action == "edit" or CODE in words:
+        from cortex.integrations.hooks import code_notes  # imported only if code memory is in use
 
-        _try(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
-    # Afterwards, so that the new process does not compete with the answer.
-    _try(words, lambda: hub_sync.start_for_event(flags, event.folder, always=deed not in {"prompt", "turn", "edit"}))
+        _run_logging_errors(words, lambda: texts.extend(code_notes.answer_event(event, flags, deadline)))
+    # Afterwards, so that the new process does not compete with the reply.
+    _run_logging_errors(
+        words, lambda: hub_sync.start_for_event(flags, event.folder, always=action not in {"prompt", "turn", "edit"})
+    )
     return [output.format_reply(event, "\n\n".join(texts), "".join(notices))] if texts or notices else []
 
 
-def _read_event(plain: list[str], read_input: Callable[[], bytes]) -> events.Event:
-    host, name = plain if len(plain) == 2 else ("", "")
+def _read_event(arguments: list[str], read_input: Callable[[], bytes]) -> events.Event:
+    host, name = arguments if len(arguments) == 2 else ("", "")
     if host not in clients.BY_NAME or events.action_for(name) is None:
-        raise Invalid("no such host or event", "`cortex install --hooks` writes those that there are")
+        raise Invalid("unknown client or event", "run `cortex install --hooks` to install valid hooks")
     return events.read(host, name, read_input(), invocation.ENVIRON)
 
 
@@ -202,7 +204,7 @@ def _note_miss(flags: dict[str, str]) -> None:
 
 
 def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> None:
-    from cortex.integrations.hooks import edits  # only the hooks of tools need it
+    from cortex.integrations.hooks import edits  # only tool hooks need it
 
     if folders := edits.list_shell_folders(event):
         from cortex.integrations.hooks import before_shell  # some clients run the hook before every tool
@@ -210,22 +212,24 @@ def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> N
         before_shell.keep_work(folders, flags, deadline)
 
 
-def _act(words: list[str], event: events.Event, deed: str, flags: dict[str, str], notes: list[str]) -> list[str]:
+def _run_action(
+    words: list[str], event: events.Event, action: str, flags: dict[str, str], notes: list[str]
+) -> list[str]:
     queued: list[save_queue.QueuedFolders] = []
-    if FOLLOW_MEMORY in words and NO_KEEP not in words and deed != "prompt":
-        _try(words, lambda: queued.extend(_queue_folders(event, flags, always=deed == "save")))
-    if deed in {"recall", "prompt"}:
-        from cortex.integrations.hooks import recall  # reads the memory; other hooks only queue what is to be saved
+    if FOLLOW_MEMORY in words and NO_KEEP not in words and action != "prompt":
+        _run_logging_errors(words, lambda: queued.extend(_queue_folders(event, flags, always=action == "save")))
+    if action in {"recall", "prompt"}:
+        from cortex.integrations.hooks import recall  # reads the database, while other hooks only queue entries
 
-        if deed == "prompt":
+        if action == "prompt":
             return recall.answer_prompt(event, flags)
         return recall.answer_start(event, flags, next(iter(queued), None), notes=notes)
     home = settings.home()
-    if deed == "compact":
+    if action == "compact":
         with sessions.session_state(home, event.session) as remembered:
             sessions.reset_context(remembered, event.transcript)
-            remembered.source = ""  # the next event repeats none from before
-    if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=deed != "turn") or queued):
+            remembered.source = ""  # so that the next event is not mistaken for a duplicate
+    if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=action != "turn") or queued):
         save_queue.start_saving(home)
     return []
 
@@ -238,7 +242,7 @@ def _queue_folders(event: events.Event, flags: dict[str, str], *, always: bool) 
 
 
 def _mention_review(event: events.Event, flags: dict[str, str], notes: list[str], notices: list[str]) -> None:
-    """Tell the user about a long review queue; by a note in the briefing if the client shows no notices."""
+    """Tell the user about a long review queue. If the client shows no notices, add a note to the briefing."""
     from cortex.integrations.hooks import review_notice  # only the start of a session needs it
 
     if (line := review_notice.describe_queue(event, flags)) is None:
@@ -250,7 +254,7 @@ def _mention_review(event: events.Event, flags: dict[str, str], notes: list[str]
 
 
 def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str], notices: list[str]) -> None:
-    """Queue the rules of a prompt, and add what the model and the user are to be told."""
+    """Queue the rules in a prompt, and add the texts for the model and the notices for the user."""
     if not cues.may_hint_at_rule(event.prompt):
         return
     from cortex.integrations.hooks import prompt_rules  # most prompts have no cue
@@ -264,17 +268,17 @@ def _capture_rules(event: events.Event, flags: dict[str, str], texts: list[str],
 
 
 def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
-    """The words of a line, and the settings that its options give."""
-    plain: list[str] = []
+    """Split a hook's command line into its plain arguments and the settings that its options give."""
+    arguments: list[str] = []
     flags: dict[str, str] = {}
     rest = iter(words)
     for word in rest:
-        option, given, value = word.partition("=")
+        option, equals, value = word.partition("=")
         if option in _OPTIONS:
-            flags[option[2:]] = value if given else next(rest, "")
+            flags[option[2:]] = value if equals else next(rest, "")
         elif word not in (NO_KEEP, CODE, FOLLOW_MEMORY):
-            plain.append(word)
-    return plain, flags
+            arguments.append(word)
+    return arguments, flags
 
 
 def _standard_input() -> bytes:

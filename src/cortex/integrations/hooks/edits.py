@@ -1,4 +1,4 @@
-"""Which files a host's tool has changed, as far as its name and arguments tell."""
+"""Detection of the files that a client's tool changed, from the tool's name and arguments."""
 
 import os
 import re
@@ -21,14 +21,14 @@ _SHELL_WORDS_MAX = 100
 
 
 class ToolEdit(NamedTuple):
-    """Where a tool worked, and the absolute paths that it names: none for a shell command, which may change any."""
+    """A tool's working directory and the absolute paths that it names. A shell command names none, and may change any."""
 
     folder: Path
     paths: list[Path]
 
 
 def read_edit(event: Event) -> ToolEdit | None:
-    """The edit that an event reports; None after a tool that changes no files."""
+    """Return the edit that an event reports, or None if the tool changes no files."""
     arguments = _read_arguments(event.tool_input)
     folder = event.folder / text_of(arguments, "workdir", "cwd", "working_directory", "dir_path")
     if _SHELL_TOOL.search(event.tool):
@@ -36,12 +36,12 @@ def read_edit(event: Event) -> ToolEdit | None:
     if not WRITING_TOOL.search(event.tool) and "delete" not in event.tool.lower():
         return None
     paths = [Path(os.path.normpath(folder / name)) for name in dict.fromkeys(_list_paths(arguments)) if name]
-    # An agent also edits in other worktrees than the one that its session began in.
+    # An agent may edit in a different worktree from the one in which its session began.
     return ToolEdit(next(filter(Path.is_dir, paths[0].parents), folder), paths) if paths else None
 
 
 def list_shell_folders(event: Event) -> list[Path]:
-    """The folder in which a shell command starts, then those that it names, as after `cd`. Empty for other tools."""
+    """Return a shell command's working directory and the folders that it names, or [] for other tools."""
     edit = read_edit(event) if _SHELL_TOOL.search(event.tool) else None
     if edit is None:
         return []
@@ -51,12 +51,12 @@ def list_shell_folders(event: Event) -> list[Path]:
     return list(dict.fromkeys([edit.folder, *filter(os.path.isdir, named)]))
 
 
-def _read_arguments(given: object) -> dict[str, Any]:
-    if isinstance(given, str):
+def _read_arguments(tool_input: object) -> dict[str, Any]:
+    if isinstance(tool_input, str):
         with suppress(msgspec.DecodeError):
-            return msgspec.json.decode(given, type=dict[str, Any])
-        return {"patch": given}
-    return given if isinstance(given, dict) else {}
+            return msgspec.json.decode(tool_input, type=dict[str, Any])
+        return {"patch": tool_input}
+    return tool_input if isinstance(tool_input, dict) else {}
 
 
 def _list_paths(arguments: dict[str, Any]) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""What went wrong in hooks. Hosts show it to nobody, so it is written down for `cortex doctor`."""
+"""The log of hook errors. Clients do not show these errors, so `cortex doctor` reports them."""
 
 import os
 from contextlib import suppress
@@ -14,14 +14,13 @@ _NAME = "trouble.log"
 
 
 def log_path(home: Path) -> Path:
-    """Where it is written down."""
     return home / "hooks" / _NAME
 
 
-def write_line(home: Path, told: str) -> None:
-    """Write a line down. Of a long file only the newest lines stay. Where nothing can be written, nothing is."""
+def write_line(home: Path, message: str) -> None:
+    """Append a line, dropping the oldest lines if the log is too long. Write errors are ignored."""
     path = log_path(home)
-    line = f"{times.now()} {' '.join(told.split())}"[:HOOK_TROUBLE_CHARS]
+    line = f"{times.now()} {' '.join(message.split())}"[:HOOK_TROUBLE_CHARS]
     with suppress(OSError):
         folders.make_folder(home)
         _shorten(path)
@@ -33,7 +32,7 @@ def write_line(home: Path, told: str) -> None:
 
 
 def read_lines(home: Path) -> list[str]:
-    """What was written down, the latest last; nothing where all went well."""
+    """Return the logged lines, oldest first."""
     try:
         return log_path(home).read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:
@@ -42,6 +41,6 @@ def read_lines(home: Path) -> list[str]:
 
 def _shorten(path: Path) -> None:
     if path.exists() and path.stat().st_size > HOOK_TROUBLE_BYTES_MAX:
-        # Another hook may write at the same moment: then a line of it is lost, which does no harm.
+        # A line that another hook writes at the same moment may be lost, which is harmless.
         newest = path.read_bytes()[-HOOK_TROUBLE_BYTES_MAX // 2 :]
         path.write_bytes(newest.partition(b"\n")[2])

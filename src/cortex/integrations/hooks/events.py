@@ -1,4 +1,4 @@
-"""What a host says at an event, and which host it really is: several run the hooks that were written for another."""
+"""Parsing of a client's hook input, and detection of the actual client, since several run Claude Code's hooks."""
 
 import re
 from collections.abc import Mapping
@@ -11,13 +11,18 @@ from cortex.base.system.files import BOM
 from cortex.base.system.invocation import make_absolute
 from cortex.errors import Invalid
 
-# recall tells the model what is known, prompt what fits a prompt; save keeps what happened; compact does so too, and
-# notes that the model loses what it was told; turn saves, but not after every turn; edit follows a tool;
-# shell precedes one.
-Deed: TypeAlias = Literal["recall", "prompt", "save", "compact", "turn", "edit", "shell"]
+# The action for an event:
+# - recall: brief the model
+# - prompt: add the facts that are relevant to a prompt
+# - save: save the session
+# - compact: save the session, and note that the model has lost its context
+# - turn: save the session, but not after every turn
+# - edit: runs after a tool
+# - shell: runs before a shell command
+HookAction: TypeAlias = Literal["recall", "prompt", "save", "compact", "turn", "edit", "shell"]
 
-# By the names of events in small letters, since hosts that run each other's hooks write them in their own way.
-_DEEDS: Mapping[str, Deed] = {
+# The event names are in lowercase, since clients that run each other's hooks capitalize them differently.
+_ACTIONS: Mapping[str, HookAction] = {
     "sessionstart": "recall",
     "postcompaction": "recall",
     "userpromptsubmit": "prompt",
@@ -32,13 +37,13 @@ _DEEDS: Mapping[str, Deed] = {
     "pretooluse": "shell",
     "beforetool": "shell",
 }
-# These report no start of a session after a compaction.
+# These clients send no session start event after a compaction.
 _SILENT_AFTER_COMPACTION = ("cursor", "vscode")
-_DRIVE = re.compile("/(?=[A-Za-z]:)")  # how Cursor names a drive of Windows: /c:/Users
+_DRIVE = re.compile("/(?=[A-Za-z]:)")  # Cursor writes Windows drives as /c:/Users
 
 
 class Event(NamedTuple):
-    """What a host said; empty where it did not. `source` is why a session starts: startup, resume, clear, compact."""
+    """A client's hook input, with missing fields empty. `source` is startup, resume, clear or compact."""
 
     host: str
     name: str
@@ -56,65 +61,67 @@ class Event(NamedTuple):
     keeps: bool = True
 
 
-def action_for(event: str) -> Deed | None:
-    """What is to be done at an event; None for one that nobody needs."""
-    return _DEEDS.get(event.lower())
+def action_for(event: str) -> HookAction | None:
+    """Return the action for an event, or None for an unknown event."""
+    return _ACTIONS.get(event.lower())
 
 
 def is_for_recall(host: str, event: str) -> bool:
-    """Whether an event is needed where nothing is to be kept."""
+    """Check whether an event needs a hook even with --no-keep."""
     action = action_for(event)
     return action in {"recall", "prompt"} or (action == "compact" and host in _SILENT_AFTER_COMPACTION)
 
 
-def read(named: str, event: str, said: bytes, environ: Mapping[str, str]) -> Event:
-    """The event that a host described. Raises Invalid for anything but a JSON object."""
+def read(host_argument: str, event: str, data: bytes, environ: Mapping[str, str]) -> Event:
+    """Parse a client's hook input. Raises Invalid unless it is a JSON object."""
     try:
-        told = msgspec.json.decode(said.removeprefix(BOM))
+        payload = msgspec.json.decode(data.removeprefix(BOM))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Invalid(
-            f"the host's words are no JSON ({error})", "`cortex hook` is run by hosts, not by people"
+            f"the hook's input is not valid JSON ({error})", "`cortex hook` is meant to be run by a client, not by hand"
         ) from None
-    if not isinstance(told, dict):
-        raise Invalid("the host's words are no JSON object", "`cortex hook` is run by hosts, not by people")
-    transcript = text_of(told, "transcript_path", "transcriptPath")
+    if not isinstance(payload, dict):
+        raise Invalid(
+            "the hook's input is not a JSON object", "`cortex hook` is meant to be run by a client, not by hand"
+        )
+    transcript = text_of(payload, "transcript_path", "transcriptPath")
     return Event(
-        host=_caller(named, told, environ),
+        host=_detect_client(host_argument, payload, environ),
         name=event,
-        session=text_of(told, "session_id", "conversation_id", "sessionId"),
-        folder=_folder(told, environ),
-        source=text_of(told, "source"),
+        session=text_of(payload, "session_id", "conversation_id", "sessionId"),
+        folder=_find_folder(payload, environ),
+        source=text_of(payload, "source"),
         transcript=str(make_absolute(Path(transcript))) if transcript else "",
-        prompt=text_of(told, "prompt"),
-        answer=text_of(told, "last_assistant_message", "prompt_response"),
-        tool=text_of(told, "tool_name", "toolName"),
-        tool_input=told.get("tool_input") or told.get("toolArgs"),
-        subagent=text_of(told, "agent_id"),
+        prompt=text_of(payload, "prompt"),
+        answer=text_of(payload, "last_assistant_message", "prompt_response"),
+        tool=text_of(payload, "tool_name", "toolName"),
+        tool_input=payload.get("tool_input") or payload.get("toolArgs"),
+        subagent=text_of(payload, "agent_id"),
     )
 
 
-def _caller(named: str, told: Mapping[str, Any], environ: Mapping[str, str]) -> str:
-    """The host that calls. Cursor, VS Code, Devin and Gemini CLI also run what was written for Claude Code."""
-    if "cursor_version" in told or "CURSOR_VERSION" in environ:
+def _detect_client(host_argument: str, payload: Mapping[str, Any], environ: Mapping[str, str]) -> str:
+    """Return the client that ran the hook. Cursor, VS Code, Devin and Gemini CLI also run Claude Code's hooks."""
+    if "cursor_version" in payload or "CURSOR_VERSION" in environ:
         return "cursor"
-    if named != "claude-code":
-        return named
+    if host_argument != "claude-code":
+        return host_argument
     if "GEMINI_SESSION_ID" in environ:
         return "gemini"
-    if "timestamp" in told:
+    if "timestamp" in payload:
         return "vscode"
-    return named if "transcript_path" in told else "windsurf"
+    return host_argument if "transcript_path" in payload else "windsurf"
 
 
-def _folder(told: Mapping[str, Any], environ: Mapping[str, str]) -> Path:
-    """The folder that the session works in. Cursor starts hooks in its own, and names the right one first."""
-    roots = told.get("workspace_roots")
+def _find_folder(payload: Mapping[str, Any], environ: Mapping[str, str]) -> Path:
+    """Return the session's working directory. Cursor runs hooks elsewhere, and lists it first in `workspace_roots`."""
+    roots = payload.get("workspace_roots")
     root = roots[0] if isinstance(roots, list) and roots and isinstance(roots[0], str) else None
     if root is not None:
         return Path(_DRIVE.sub("", root, count=1)) if _DRIVE.match(root) else make_absolute(Path(root))
-    return make_absolute(Path(text_of(told, "cwd") or environ.get("CLAUDE_PROJECT_DIR") or ""))
+    return make_absolute(Path(text_of(payload, "cwd") or environ.get("CLAUDE_PROJECT_DIR") or ""))
 
 
-def text_of(told: Mapping[str, Any], *names: str) -> str:
-    """The first of the fields that holds some text; else nothing."""
-    return next((value for name in names if isinstance(value := told.get(name), str) and value), "")
+def text_of(payload: Mapping[str, Any], *names: str) -> str:
+    """Return the first of the named fields that is a non-empty string, or ""."""
+    return next((value for name in names if isinstance(value := payload.get(name), str) and value), "")

@@ -1,4 +1,4 @@
-"""On a device, hooks start a sync in a process of its own. They never wait for it."""
+"""Background syncs that hooks start on a device. A hook never waits for one."""
 
 import os
 import time
@@ -11,13 +11,13 @@ from cortex.settings import Settings, load
 
 
 def start_for_event(flags: dict[str, str], folder: Path, *, always: bool) -> None:
-    """As `start_sync`, for the memory that a hook's flags and folder lead to."""
-    with suppress(CortexError):  # bad settings are reported by the hooks that read or save
+    """Like `start_sync`, for the settings that a hook's flags and folder select."""
+    with suppress(CortexError):  # invalid settings are reported by the hooks that read or save
         start_sync(load(flags=flags, cwd=folder), always=always)
 
 
 def start_sync(settings: Settings, *, always: bool) -> None:
-    """Start one, or have the server that syncs this file do so. Without `always`, once in `sync.seconds`."""
+    """Start a sync unless a running process already syncs this database. Without `always`, once per `sync.seconds`."""
     if settings.url is not None or files.stat_or_none(settings.hub_file) is None:
         return
     stamp = settings.hub_folder / "hook.stamp"

@@ -14,11 +14,12 @@ from cortex.settings.document_naming import NamingContext
 
 INSTRUCTION_FILES_MAX = 100
 INSTRUCTION_BYTES_MAX = 256 << 10
-# How much of a project's files Codex reads, and how many lines of its own notes Claude Code does.
+# The bytes of a project's instruction files that Codex reads, and the lines of its own notes that Claude Code reads.
 CODEX_BYTES_MAX = 32 << 10
 CLAUDE_NOTES_LINES_MAX = 200
 
-# By client: the user's files, each beginning with a name from `client_folders`. Of `a|b` the first that exists is read.
+# The user's files for each client. Each begins with a name from `client_folders`. Of `a|b`, the first that exists is
+# read.
 _USER_FILES = {
     "claude-code": ("claude/CLAUDE.md", "claude/rules/**/*.md"),
     "codex": ("codex/AGENTS.override.md|AGENTS.md",),
@@ -43,29 +44,29 @@ _HEADING = r"(?m)^#+ (.*)"
 
 
 class InstructionFiles:
-    """What one client reads in one folder. `documents` are the names that these files have when they are imported."""
+    """The files that one client reads in one folder. `documents` are their names as imported documents."""
 
     def __init__(self, client: str, place: NamingContext) -> None:
         self.documents: list[str] = []
         self._texts: list[str] = []
         paths = list(islice(_find_files(client, place), INSTRUCTION_FILES_MAX))
-        room = CODEX_BYTES_MAX if client == "codex" else INSTRUCTION_BYTES_MAX
-        for path in paths:  # grows by the files that these import
-            whole = _read_file(path, room + 1)
-            content = whole[:room]
+        bytes_left = CODEX_BYTES_MAX if client == "codex" else INSTRUCTION_BYTES_MAX
+        for path in paths:  # the list grows as imported files are found
+            raw = _read_file(path, bytes_left + 1)
+            content = raw[:bytes_left]
             if path.name == "MEMORY.md":
                 content = b"".join(content.splitlines(keepends=True)[:CLAUDE_NOTES_LINES_MAX])
-            room -= len(content)
+            bytes_left -= len(content)
             text = content.decode("utf-8-sig", "replace").replace("\r\n", "\n")
             self._texts.append(text)
-            if content and content == whole:
+            if content and content == raw:
                 self.documents.append(document_naming.document_name(path, place))
             if client in _FOLLOW_IMPORTS and "@" in text:
                 imported = (each for each in _find_imports(text, path.parent, place.home) if each not in paths)
                 paths.extend(islice(imported, INSTRUCTION_FILES_MAX - len(paths)))
 
     def contain(self, fact: Fact) -> bool:
-        """Whether each sentence of a fact is a whole sentence of the files: "push" is not in "never push"."""
+        """Check whether every sentence of a fact is a full sentence of the files. "push" is not in "never push"."""
         if not self._texts:
             return False
         text, headings = fact.content, (fact.meta or {}).get("path")
@@ -91,19 +92,21 @@ def _find_files(client: str, place: NamingContext) -> Iterator[Path]:
         name, _, pattern = entry.partition("/")
         yield from _match_files(user_folders[name] or place.home, pattern)
     root = place.root or place.folder
-    # Claude Code alone looks above the repository.
+    # Only Claude Code looks above the repository.
     above = (*reversed(place.folder.parents), place.folder)
     folders = [folder for folder in above if client == "claude-code" or folder.is_relative_to(root)]
     patterns = _PROJECT_FILES.get(client, ())
-    found = [path for folder in folders for pattern in patterns for path in _match_files(folder, pattern)]
+    paths = [path for folder in folders for pattern in patterns for path in _match_files(folder, pattern)]
     if client == "claude-code":
-        own = user_folders["claude"] or place.home
-        found = [path for path in found if not path.is_relative_to(own)]
-        if not any(path.name.startswith("CLAUDE.") for path in found):
-            found += [path for folder in folders for path in _match_files(folder, "AGENTS.md")]
-        checkout = project_detection.find_checkout(root, home=place.home)  # worktrees share the notes of the main one
-        found += _match_files(client_folders.locate_claude_notes(own, checkout.root if checkout else root), "MEMORY.md")
-    yield from found
+        claude_folder = user_folders["claude"] or place.home
+        paths = [path for path in paths if not path.is_relative_to(claude_folder)]
+        if not any(path.name.startswith("CLAUDE.") for path in paths):
+            paths += [path for folder in folders for path in _match_files(folder, "AGENTS.md")]
+        checkout = project_detection.find_checkout(root, home=place.home)  # worktrees share the main worktree's notes
+        paths += _match_files(
+            client_folders.locate_claude_notes(claude_folder, checkout.root if checkout else root), "MEMORY.md"
+        )
+    yield from paths
 
 
 def _match_files(folder: Path, pattern: str) -> list[Path]:
@@ -122,12 +125,12 @@ def _find_imports(text: str, folder: Path, home: Path) -> Iterator[Path]:
             yield path
 
 
-def _read_file(path: Path, most: int) -> bytes:
-    """The beginning of a file; nothing of one that the client cannot read either."""
+def _read_file(path: Path, max_bytes: int) -> bytes:
+    """Return the start of a file, or b"" if it is unreadable, since the client cannot read it either."""
     try:
         if not path.is_file():  # a pipe would block
             return b""
         with path.open("rb") as file:
-            return file.read(most)
+            return file.read(max_bytes)
     except OSError:
         return b""

@@ -1,4 +1,4 @@
-"""Compare the clients' memory folders with the facts that were made of them. Writes nothing."""
+"""Read-only comparison of the clients' memory folders with the facts that were created from them."""
 
 import math
 import time
@@ -27,7 +27,7 @@ _FOLLOWED = (
 
 
 class NoteOrigin(Struct, frozen=True, omit_defaults=True):
-    """In a fact's `meta`: its file, the checksum of the note, and whether the fact ended because the note is gone."""
+    """The source of a fact, in its `meta`: the file, the note's checksum, and whether the note was deleted."""
 
     file: str
     checksum: int
@@ -35,7 +35,7 @@ class NoteOrigin(Struct, frozen=True, omit_defaults=True):
 
 
 class NoteChange(Struct, frozen=True):
-    """A note that is new, or differs from its fact `before`. A `personal` one holds in every project."""
+    """A note that is new, or differs from its fact `before`. A `personal` note applies to every project."""
 
     client: str
     note: MemoryNote
@@ -46,7 +46,7 @@ class NoteChange(Struct, frozen=True):
 
 
 class FolderChanges(Struct):
-    """`deleted` are the facts whose notes are gone. `unread` says why a path was passed over."""
+    """The result of a comparison. `deleted` are facts whose notes are gone, and `unread` says why paths were skipped."""
 
     changed: list[NoteChange] = []
     deleted: list[tuple[Fact, NoteOrigin]] = []
@@ -56,11 +56,11 @@ class FolderChanges(Struct):
 def compare_folders(
     tx: Tx | None, folders: list[MemoryFolder], root: Path, deadline: float = math.inf
 ) -> FolderChanges:
-    """List the changes to save for the repository at `root`. `tx` reads the private file, if there is one.
+    """List the changes to save for the repository at `root`. `tx` reads the private database, if there is one.
 
-    Files are read from the last changed to the first, until `deadline` on the monotonic clock.
+    The most recently changed files are read first, until `deadline` on the monotonic clock.
     """
-    held = _read_followed(tx) if tx is not None else {}
+    followed = _read_followed(tx) if tx is not None else {}
     changes = FolderChanges()
     for folder in folders:
         listing = memory_folders.list_folder(Path(folder.path))
@@ -68,7 +68,7 @@ def compare_folders(
         present: set[str] = set()
         for path in sorted(listing.files, key=lambda path: listing.files[path][1], reverse=True):
             if time.monotonic() > deadline:
-                changes.unread[path] = "there was no time left"
+                changes.unread[path] = "the time limit was reached"
                 continue
             try:
                 notes, at = memory_notes.read_notes(folder.client, path), _read_time(path)
@@ -76,44 +76,44 @@ def compare_folders(
                 changes.unread[path] = error.message if isinstance(error, CortexError) else str(error.strerror)
                 continue
             present.update(note.id for note in notes)
-            if tx is not None and _is_dismissed(tx, held, memory_notes.name_whole_file(path)):
-                continue  # also after the file has grown to several notes
-            places = {one: one is None or _is_within(one, root) for one in {note.folders for note in notes}}
-            for note in (note for note in notes if places[note.folders]):
+            if tx is not None and _is_dismissed(tx, followed, memory_notes.name_whole_file(path)):
+                continue  # even if the file now has several notes
+            applies = {one: one is None or _is_within(one, root) for one in {note.folders for note in notes}}
+            for note in (note for note in notes if applies[note.folders]):
                 origin = NoteOrigin(_name_file(path), zlib.crc32(f"{note.type} {note.text}".encode(errors="replace")))
-                before, known = held.get(note.id, (None, None))
-                if origin != known and (tx is None or not _is_dismissed(tx, held, note.id)):
+                before, stored_origin = followed.get(note.id, (None, None))
+                if origin != stored_origin and (tx is None or not _is_dismissed(tx, followed, note.id)):
                     personal = folder.client == "codex" and note.folders is None
                     changes.changed.append(NoteChange(folder.client, note, origin, at, personal, before))
         changes.deleted += [
             (fact, origin)
-            for fact, origin in held.values()
+            for fact, origin in followed.values()
             if fact.id not in present and not (fact.retired_at or fact.valid_until)
             if _is_below(origin, Path(folder.path)) and not any(_is_below(origin, path) for path in changes.unread)
         ]
-    # A retracted note stays out if its file is renamed.
-    retracted = {origin.checksum for fact, origin in held.values() if fact.retired_at}
+    # A retracted note is not stored again if its file is renamed.
+    retracted = {origin.checksum for fact, origin in followed.values() if fact.retired_at}
     unique = {one.note.id: one for one in changes.changed if one.before or one.origin.checksum not in retracted}
     changes.changed = list(unique.values())
     return changes
 
 
 def _read_followed(tx: Tx) -> dict[str, tuple[Fact, NoteOrigin]]:
-    held = {}
+    followed = {}
     rows: Any = tx.execute(_FOLLOWED)
     for fact in map(lookup.fact_of_row, rows):
         try:
-            held[fact.id] = fact, msgspec.convert((fact.meta or {})[ORIGIN_KEY], NoteOrigin)
+            followed[fact.id] = fact, msgspec.convert((fact.meta or {})[ORIGIN_KEY], NoteOrigin)
         except msgspec.ValidationError:
-            continue  # the user's own use of the key
-    return held
+            continue  # the user stored something else under this key
+    return followed
 
 
-def _is_dismissed(tx: Tx, held: dict[str, tuple[Fact, NoteOrigin]], fact_id: str) -> bool:
-    """Whether the user retracted, replaced, forgot or shared a fact."""
-    if fact_id not in held:
+def _is_dismissed(tx: Tx, followed: dict[str, tuple[Fact, NoteOrigin]], fact_id: str) -> bool:
+    """Check whether the user retracted, replaced, forgot or shared a fact."""
+    if fact_id not in followed:
         return captured.is_used(tx, fact_id)
-    fact, origin = held[fact_id]
+    fact, origin = followed[fact_id]
     return fact.retired_at is not None or (fact.valid_until is not None and not origin.deleted)
 
 

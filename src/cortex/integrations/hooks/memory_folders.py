@@ -1,4 +1,4 @@
-"""Find the memory folders of Claude Code and Codex, and notice when they change. Nothing is written there."""
+"""Read-only discovery of the memory folders of Claude Code and Codex, and detection of changes in them."""
 
 import os
 import zlib
@@ -21,14 +21,14 @@ from cortex.settings import Settings, project_detection
 MEMORY_FILES_MAX = 500
 MEMORY_DEPTH_MAX = 3
 _SETTINGS_BYTES_MAX = 16 << 20
-# Raw material, procedures and requests for changes. The clients consolidate what lasts into the other files.
+# Raw material, procedures and change requests. The clients consolidate the lasting parts into the other files.
 _RAW_NAMES = frozenset(
     {"logs", "rollout_summaries", "skills", "extensions", "raw_memories.md", "phase2_workspace_diff.md"}
 )
 
 
 class MemoryListing(Struct):
-    """The Markdown files of a folder with their sizes and times. What is at or below an `unread` path is unknown."""
+    """The Markdown files of a folder, with their sizes and times. The contents of `unread` paths are unknown."""
 
     files: dict[Path, tuple[int, int]] = {}
     unread: dict[Path, str] = {}
@@ -36,32 +36,36 @@ class MemoryListing(Struct):
 
 def queue_changes(event: Event, flags: dict[str, str], *, always: bool) -> QueuedFolders | None:
     """Queue the folders if a file has changed since they were saved, or `always`. The caller starts the saving."""
-    found = find_folders(event.folder, event.host)
-    if not found:
+    memory_folders = find_folders(event.folder, event.host)
+    if not memory_folders:
         return None
     try:
         chosen = settings.load(flags=flags, cwd=event.folder)
     except Forbidden:
-        return None  # Cortex is off in this folder, as the start of the session says
+        return None  # Cortex is off in this folder, which the session start hook reports.
     root = find_root(event.folder)
-    if not always and is_saved(chosen, root, compute_stamp(found)):
+    if not always and is_saved(chosen, root, compute_stamp(memory_folders)):
         return None
-    queued = QueuedFolders(folders=found, root=str(root), flags=save_queue.settle_flags(event, flags))
+    queued = QueuedFolders(folders=memory_folders, root=str(root), flags=save_queue.settle_flags(event, flags))
     save_queue.enqueue_folders(chosen.home, queued)
     return queued
 
 
 def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
-    """The existing memory folders that the clients use for a session of `client` in `folder`."""
+    """Return the existing memory folders for a session of `client` in `folder`."""
     home = project_detection.user_home()
     if home is None:
         return []
-    known = client_folders.client_folders(home)
-    claude, codex = known["claude"] or home, known["codex"] or home
+    locations = client_folders.client_folders(home)
+    claude, codex = locations["claude"] or home, locations["codex"] or home
     root = find_root(folder)
     moved = _read_project_setting(home, folder, root)
     # A repository could name any folder, so its setting counts only if Claude Code runs there or trusts it.
-    if moved is not None and client != "claude-code" and not _is_trusted(known["claude-state"] or home, folder, root):
+    if (
+        moved is not None
+        and client != "claude-code"
+        and not _is_trusted(locations["claude-state"] or home, folder, root)
+    ):
         moved = None
     candidates = [
         (
@@ -77,15 +81,15 @@ def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
 
 
 def find_root(folder: Path) -> Path:
-    """The main worktree of a folder's repository, else the folder itself."""
+    """Return the main worktree of a folder's repository, or the folder itself outside a repository."""
     checkout = project_detection.find_checkout(folder, home=project_detection.user_home() or Path(folder.anchor))
     return checkout.root if checkout else project_detection.resolve_path(folder)
 
 
 def _read_project_setting(home: Path, folder: Path, root: Path) -> Path | None:
     names = ("settings.local.json", "settings.json")
-    own = [place / ".claude" / name for name in names for place in dict.fromkeys((folder, root)) if place != home]
-    return next(filter(None, (_read_moved_folder(path, home) for path in own)), None)
+    paths = [place / ".claude" / name for name in names for place in dict.fromkeys((folder, root)) if place != home]
+    return next(filter(None, (_read_moved_folder(path, home) for path in paths)), None)
 
 
 def _read_moved_folder(path: Path, home: Path) -> Path | None:
@@ -103,7 +107,7 @@ def _is_trusted(state: Path, *places: Path) -> bool:
 
 
 def _read_json(path: Path) -> dict[str, Any]:
-    """Empty for a file that the client cannot use either."""
+    """Read a JSON object, or return {} for an invalid file, which the client cannot use either."""
     with suppress(OSError, ValueError, RecursionError, msgspec.DecodeError):
         if path.is_file():
             content = files.read_start(path, _SETTINGS_BYTES_MAX).removeprefix(files.BOM)
@@ -115,10 +119,10 @@ def list_folder(folder: Path) -> MemoryListing:
     """List a memory folder without following the links in it."""
     listing = MemoryListing()
     waiting = [(folder, 1)]
-    for place, depth in waiting:  # grows by the subfolders
+    for place, depth in waiting:  # the list grows as subfolders are found
         try:
-            with os.scandir(place) as found:
-                entries = [entry for entry in found if not (entry.name.startswith(".") or entry.name in _RAW_NAMES)]
+            with os.scandir(place) as scan:
+                entries = [entry for entry in scan if not (entry.name.startswith(".") or entry.name in _RAW_NAMES)]
             for entry in sorted(entries, key=lambda entry: entry.name):
                 if len(listing.files) + len(waiting) > MEMORY_FILES_MAX:
                     listing.unread[folder] = f"it has more than {MEMORY_FILES_MAX} files"
@@ -135,30 +139,30 @@ def list_folder(folder: Path) -> MemoryListing:
     return listing
 
 
-def compute_stamp(found: list[MemoryFolder]) -> int:
-    """A checksum that changes with any file of the folders."""
-    return zlib.crc32(ascii([list_folder(Path(folder.path)) for folder in found]).encode())
+def compute_stamp(memory_folders: list[MemoryFolder]) -> int:
+    """Return a checksum that changes if any file in the folders changes."""
+    return zlib.crc32(ascii([list_folder(Path(folder.path)) for folder in memory_folders]).encode())
 
 
 def is_saved(chosen: Settings, root: Path, stamp: int) -> bool:
-    """Whether the folders had this stamp when they were last saved for the repository at `root`."""
+    """Check whether the folders had this stamp when they were last saved for the repository at `root`."""
     try:
-        return _stamp_path(chosen, root).read_bytes() == _format_stamp(chosen, stamp)
+        return _locate_stamp(chosen, root).read_bytes() == _format_stamp(chosen, stamp)
     except OSError:
         return False
 
 
 def mark_saved(chosen: Settings, root: Path, stamp: int) -> None:
-    """Record what `is_saved` asks for."""
+    """Record the stamp that `is_saved` checks."""
     folders.make_folder(chosen.home, "followed")
-    files.replace_whole(_stamp_path(chosen, root), _format_stamp(chosen, stamp))
+    files.replace_whole(_locate_stamp(chosen, root), _format_stamp(chosen, stamp))
 
 
 def _format_stamp(chosen: Settings, stamp: int) -> bytes:
-    """With the identity of the private file, since a new one has none of the notes."""
+    """Combine the stamp with the private database's inode, since a new database has none of the notes."""
     status = files.stat_or_none(chosen.private_db)
     return b"%d %d" % (stamp, status.st_ino if status else 0)
 
 
-def _stamp_path(chosen: Settings, root: Path) -> Path:
+def _locate_stamp(chosen: Settings, root: Path) -> Path:
     return chosen.home / "hooks" / "followed" / ids.uuid8(ascii((str(chosen.private_db), str(root))))

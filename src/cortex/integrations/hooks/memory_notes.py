@@ -37,7 +37,7 @@ _PATH = re.compile(r"(?:^|(?<=[\s`\"'(]))(?:~|[A-Za-z]:)?[/\\][^\s`\"',;)*]*")
 
 
 class MemoryNote(Struct, frozen=True):
-    """`id` is that of its fact. `folders` are those that a note of Codex is about; None if it names no project."""
+    """A note and the id of its fact. `folders` are the projects that a Codex note is about, or None if it names none."""
 
     id: str
     text: str
@@ -46,12 +46,12 @@ class MemoryNote(Struct, frozen=True):
 
 
 def name_whole_file(path: Path) -> str:
-    """The id of the fact of a file that holds one note."""
+    """Return the fact id for a file that holds a single note."""
     return ids.uuid8(f"memory\n{str(path)!a}")
 
 
 def read_notes(client: str, path: Path) -> list[MemoryNote]:
-    """The notes of a file, without secrets and private text. Raises OSError, Invalid or TooLarge."""
+    """Return the notes of a file, without secrets and private text. Raises OSError, Invalid or TooLarge."""
     content = files.read_start(path, MEMORY_FILE_BYTES_MAX + 1)
     if len(content) > MEMORY_FILE_BYTES_MAX:
         raise TooLarge(f"it has more than {MEMORY_FILE_BYTES_MAX} bytes", "split it")
@@ -73,7 +73,7 @@ def _read_whole_file(path: Path, properties: dict[str, front_matter.Value], body
     kind = properties.get("type") or (nested.get("type", "") if isinstance(nested, dict) else "")
     description = front_matter.value_text(properties.get("description", ""))
     words = list_words(description)
-    # The description often names the subject that the body takes for granted.
+    # The description often names a subject that the body leaves out.
     text = f"{description.rstrip('.')}.\n{body}" if 2 * len(words & list_words(body)) < len(words) else body
     is_preference = front_matter.value_text(kind) in _PREFERENCE_TYPES
     folders = (front_matter.value_text(properties["cwd"]),) if "cwd" in properties else None
@@ -82,7 +82,7 @@ def _read_whole_file(path: Path, properties: dict[str, front_matter.Value], body
 
 
 def _split_groups(lines: list[str]) -> Iterator[list[str]]:
-    """Codex's MEMORY.md has a group for each task, which names its folder. Any other file is one group."""
+    """Split Codex's MEMORY.md into its task groups, each of which names a folder. Any other file is one group."""
     starts = [number for number, line in enumerate(lines) if line.startswith(f"# {_TASK_GROUP}")]
     for start, end in zip([0, *starts], [*starts, len(lines)], strict=True):
         yield lines[start:end]
@@ -99,7 +99,7 @@ def _read_group(client: str, path: Path, lines: list[str]) -> Iterator[MemoryNot
         if path.name == "MEMORY.md" and _POINTER.match(item):
             continue
         heading = headings[-1] if headings else ""
-        # Codex has the same few headings everywhere. Those of Claude Code name the subject.
+        # Codex uses the same few headings everywhere, while Claude Code's headings name the subject.
         text = _tidy(f"{heading}: {item}" if heading and client != "codex" else _TASK_REFERENCE.sub("", item))
         if list_words(item):
             fact_id = ids.uuid8(f"memory\n{(str(path), _TASK_REFERENCE.sub('', item), folders)!a}")
@@ -107,7 +107,7 @@ def _read_group(client: str, path: Path, lines: list[str]) -> Iterator[MemoryNot
 
 
 def _find_folders(group: str) -> tuple[str, ...] | None:
-    """The folder that a group applies to. If that is given in words, those of the sessions that it came from."""
+    """Return the folders that a group applies to. If it describes them in words, use its source sessions' folders."""
     values = [value.strip(" `\"'") for value in _CWD.findall(group)]
     for value in values:
         if paths := _PATH.findall(value):
@@ -116,7 +116,7 @@ def _find_folders(group: str) -> tuple[str, ...] | None:
 
 
 def _split_items(lines: list[str]) -> Iterator[tuple[list[str], str]]:
-    """Each paragraph and each outermost list item, with the headings above it."""
+    """Yield each paragraph and each top-level list item, with the headings above it."""
     headings: dict[int, str] = {}
     item: list[str] = []
     in_code = is_after_blank = False
@@ -137,12 +137,12 @@ def _split_items(lines: list[str]) -> Iterator[tuple[list[str], str]]:
         elif line.strip():
             bullet = None if item else _BULLET.match(line)
             item.append(line[bullet.end() if bullet else 0 :].rstrip())
-    if item[:-1]:  # a code block that nothing closed
+    if item[:-1]:  # an unclosed code block
         yield list(headings.values()), "\n".join(item[:-1])
 
 
 def _tidy(text: str) -> str:
-    # Once more: joining and cutting may produce the form of a secret.
+    # Remove secrets after each step, since joining and cutting may produce text that looks like one.
     return _remove_secrets(
         abridge(_remove_secrets(re.sub(r"\n\s*\n", "\n", text.replace("**", "")).strip()), NOTE_CHARS_MAX)
     )

@@ -1,4 +1,4 @@
-"""The form in which each host takes a text that its model is to see."""
+"""The format in which each client accepts a hook's text for its model."""
 
 import msgspec
 
@@ -14,19 +14,19 @@ def format_reply(event: Event, text: str, notice: str = "") -> str:
 
     `notice` is for the user, in the clients that can show one.
     """
-    text = escape_tags(text)  # here, so that it covers every field of every hook
+    text = escape_tags(text)  # escaped here to cover every field of every hook
     if event.host == "codex" and action_for(event.name) != "edit":
-        return text  # some of its versions refuse the JSON that others take
+        return text  # some Codex versions reject the JSON that other clients accept
     if event.host == "cursor":
         proceed = {"continue": True} if action_for(event.name) == "prompt" else {}
-        return _json({**proceed, "additional_context": text})
+        return _encode_json({**proceed, "additional_context": text})
     reply: dict[str, object] = {"hookSpecificOutput": {"hookEventName": event.name, "additionalContext": text}}
     if notice and event.host in NOTICE_HOSTS:
         reply["systemMessage"] = notice
     if event.host == "vscode":
-        reply["additionalContext"] = text  # it has two kinds of agents, and each reads one of these
-    return _json(reply)
+        reply["additionalContext"] = text  # VS Code has two kinds of agents, and each reads one of these fields
+    return _encode_json(reply)
 
 
-def _json(reply: dict[str, object]) -> str:
+def _encode_json(reply: dict[str, object]) -> str:
     return msgspec.json.encode(reply).decode()

@@ -1,4 +1,4 @@
-"""At a prompt: queue the rules that the user states explicitly. For a possible rule, queue a candidate and nudge."""
+"""Capture of rules from prompts. Explicit rules are queued, and possible ones become candidates for review."""
 
 import time
 import zlib
@@ -31,7 +31,7 @@ NUDGE = (
 
 
 class RuleReply(NamedTuple):
-    """A text for the model, and one for the user where the client can show it."""
+    """A text for the model, and a notice for the user if the client can show one."""
 
     context: str = ""
     notice: str = ""
@@ -39,7 +39,7 @@ class RuleReply(NamedTuple):
 
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
-    """Queue a prompt's explicit rules and say which, and its candidates silently. Raises if they cannot be queued."""
+    """Queue and announce a prompt's explicit rules, and queue its candidates silently. Raises if queueing fails."""
     if event.subagent or len(event.prompt) > PROMPT_CHARS_MAX:
         return RuleReply()
     public, private = split_private(event.prompt, rules.GAP)
@@ -53,42 +53,42 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
     with sessions.session_state(settings.home(), event.session) as remembered:
         if _is_repeated(remembered, typed):
             return RuleReply()
-        kept = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - remembered.rules))]
-        remembered.rules += len(kept)
+        accepted = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - remembered.rules))]
+        remembered.rules += len(accepted)
         candidates = candidates[: max(0, min(PROMPT_CANDIDATES_MAX, SESSION_CANDIDATES_MAX - remembered.candidates))]
         remembered.candidates += len(candidates)
-        # A nudge would have the model store the very secret or private text that was left out here.
-        nudges = not kept and not private.strip() and allowed == stated and remembered.nudges < SESSION_NUDGES_MAX
+        # A nudge would make the model store the secret or private text that was just filtered out.
+        nudges = not accepted and not private.strip() and allowed == stated and remembered.nudges < SESSION_NUDGES_MAX
         remembered.nudges += nudges
-    # First, so that a failure here cannot leave a rule stored but not announced.
+    # Candidates come first, so that a failure here cannot leave a rule stored but not announced.
     if candidates:
         _enqueue_candidates(chosen, event, flags, candidates)
-    if kept:
-        return _describe(_enqueue(chosen, event, flags, kept), len(stated) - len(kept))
+    if accepted:
+        return _describe(_enqueue(chosen, event, flags, accepted), len(stated) - len(accepted))
     return RuleReply(NUDGE if nudges else "", has_candidates=bool(candidates))
 
 
 def _is_repeated(remembered: sessions.Session, typed: str) -> bool:
-    """A client that also runs another client's hooks reports each prompt twice."""
+    """Check for a duplicate event. A client that also runs another client's hooks reports each prompt twice."""
     checksum, now = zlib.crc32(typed.encode(errors="replace")), time.time()
     (last, at), remembered.last_cue = remembered.last_cue, (checksum, now)
     return last == checksum and 0 <= now - at < sessions.HOOK_TWICE_SECONDS
 
 
 def _may_store(chosen: Settings, rule: str, prompt: str, private: PrivateWords) -> bool:
-    """Whether the memory will accept a rule, and no part of it was private."""
+    """Check that the memory will accept a rule and that no part of it was marked private."""
     from cortex.base.sensitive import credentials, personal  # few prompts state a rule
 
     if not rule.isprintable() or private.are_in(rule):
         return False
-    secrets = (prompt[found.start : found.end] for found in credentials.find(prompt))
+    secrets = (prompt[match.start : match.end] for match in credentials.find(prompt))
     if credentials.find(rule) or any(secret in rule and not secret.isalpha() for secret in secrets):
         return False
     return not (chosen.store_personal == "refuse" and personal.find(rule))
 
 
 def _classify(chosen: Settings, text: str, project: str) -> tuple[str, str]:
-    """The type and the project of a rule."""
+    """Return the fact type and the project for a rule."""
     from cortex.memory.personal_preferences import is_about_person  # few prompts state a rule
 
     if chosen.project is None and is_about_person(rules.strip_opener(text)):
@@ -97,28 +97,28 @@ def _classify(chosen: Settings, text: str, project: str) -> tuple[str, str]:
 
 
 def _enqueue_candidates(chosen: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> None:
-    settled = save_queue.settle_flags(event, flags)
+    resolved_flags = save_queue.settle_flags(event, flags)
     for text in texts:
-        kind, project = _classify(chosen, text, settled["project"])
+        kind, project = _classify(chosen, text, resolved_flags["project"])
         queued = QueuedCandidate(
-            text=text, type=kind, host=event.host, at=times.now(), flags=settled | {"project": project}
+            text=text, type=kind, host=event.host, at=times.now(), flags=resolved_flags | {"project": project}
         )
         save_queue.enqueue_candidate(settings.home(), queued)
 
 
 def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> list[QueuedRule]:
-    # Few prompts state a rule.
+    # Imported here, because few prompts state a rule.
     from cortex.db.connect import connect
     from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
     from cortex.memory import captured
 
-    settled = save_queue.settle_flags(event, flags)
+    resolved_flags = save_queue.settle_flags(event, flags)
     queued = []
     for text in texts:
-        kind, project = _classify(chosen, text, settled["project"])
+        kind, project = _classify(chosen, text, resolved_flags["project"])
         if chosen.private_db.exists():
             with closing(connect(chosen.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
-                # Another process may be creating the file.
+                # Another process may still be creating the database.
                 fact_id = captured.choose_rule_id(tx if tx.table_exists("main", "fact") else None, project, text)
         else:
             fact_id = captured.choose_rule_id(None, project, text)
@@ -129,11 +129,11 @@ def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[
                 type=kind,
                 host=event.host,
                 at=times.now(),
-                flags=settled | {"project": project},
+                flags=resolved_flags | {"project": project},
             )
         )
     save_queue.enqueue_rules(settings.home(), queued)
-    activity.record_capture(chosen, event.host, event.session, settled["project"], [rule.id for rule in queued])
+    activity.record_capture(chosen, event.host, event.session, resolved_flags["project"], [rule.id for rule in queued])
     return queued
 
 

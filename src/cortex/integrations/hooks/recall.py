@@ -1,4 +1,4 @@
-"""What hooks tell a model: a briefing when a session starts, and a few relevant facts with a prompt."""
+"""Hook replies for the model: a briefing at the start of a session, and a few relevant facts with each prompt."""
 
 import os
 import zlib
@@ -33,9 +33,9 @@ from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
 
 PROMPT_FACTS_MAX = 3
-# How much of a transcript's end is searched for facts that the model got from tools.
+# The bytes at the end of a transcript that are searched for facts that the model got from tools.
 TRANSCRIPT_TAIL_BYTES = 1 << 20
-# It leaves out the project's name, which the repository's author chose.
+# The message omits the project's name, because the repository's author controls it.
 _NO_CONSENT = (
     "Cortex is off in this folder: its .cortex.toml names a project that belongs to another folder. Tell the user that"
     " they can run `cortex config allow` here if they trust this repository with that project. Do not run it yourself."
@@ -45,9 +45,9 @@ _NO_CONSENT = (
 def answer_start(
     event: Event, flags: dict[str, str], unsaved: QueuedFolders | None = None, *, notes: Iterable[str] = ()
 ) -> list[str]:
-    """Build the briefing for a new or compacted session. It is empty if the session has all of it already.
+    """Build the briefing for a new or compacted session. It is empty if the session has already seen all of it.
 
-    `unsaved` are memory folders whose changes wait to be saved. `notes` are added within the budget.
+    `unsaved` are memory folders with changes that are not saved yet. `notes` are added within the token budget.
     """
     try:
         chosen = settings.load(flags=flags, cwd=event.folder)
@@ -61,7 +61,7 @@ def answer_start(
     with sessions.session_state(home, event.session) as remembered:
         if sessions.is_second(remembered, f"start {event.source}"):
             return []
-        # Gemini CLI resumes a session without what hooks added to it.
+        # Gemini CLI drops the hooks' output when it resumes a session.
         if event.source != "resume" or event.host == "gemini":
             sessions.reset_context(remembered, event.transcript)
     sessions.forget_old(home)
@@ -87,20 +87,20 @@ def answer_start(
         unread=found.unread,
     )
     by_id = {fact.id: fact for fact in (*links.facts, *found.facts)}
-    # The rest of an abridged fact may still be told with a prompt.
-    shown = [_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
+    # An abridged fact may still be shown in full with a later prompt.
+    shown = [_compute_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
     with sessions.session_state(home, event.session) as remembered:
         has_news = sessions.add_told(remembered, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
         remembered.lacks_facts = briefing.omitted > 0
     if has_news:
         activity.record_reply(chosen, event, location.name, "briefing", briefing.text, briefing.facts)
-    else:  # the session's tool calls are matched to this event
+    else:  # record it anyway, since the session's tool calls are matched to this event
         activity.record_reply(chosen, event, location.name, "briefing", "")
     return [briefing.text] if has_news else []
 
 
 def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
-    """What to tell for a prompt: the relevant facts that the session does not know yet, mostly none."""
+    """Return the facts that are relevant to a prompt and that the session has not seen. Usually there are none."""
     from cortex.memory.prompts import terms  # the start hook does not need it
 
     chosen = settings.load(flags=flags, cwd=event.folder)
@@ -116,19 +116,20 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     if not found.facts:
         return []
     found = _attach_anchors(chosen, event, found, [])
-    checksums = {fact.id: _checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
+    checksums = {fact.id: _compute_checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
     with sessions.session_state(settings.home(), event.session) as remembered:
         if sessions.is_second(remembered, f"prompt {sum(checksums.values())}"):
             return []
-        told = set(remembered.told)
-        # The transcript of Gemini CLI does not show what its model still has.
+        shown = set(remembered.told)
+        # Gemini CLI's transcript does not show what is still in its model's context.
         transcript = b"" if event.host == "gemini" else _read_tail(event.transcript, remembered.context_start)
-        news = [
+        unseen = [
             fact
             for fact in found.facts
-            if told.isdisjoint((checksums[fact.id], _checksum(fact))) and not _is_in_transcript(fact, transcript)
+            if shown.isdisjoint((checksums[fact.id], _compute_checksum(fact)))
+            and not _is_in_transcript(fact, transcript)
         ]
-        briefing = _brief_on_prompt(found, news, chosen.recall_prompt_tokens)
+        briefing = _brief_on_prompt(found, unseen, chosen.recall_prompt_tokens)
         sessions.add_told(remembered, [checksums[fact.id] for fact in briefing.facts])
     if not briefing.facts:
         return []
@@ -137,20 +138,20 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
 
 
 def record_code_note(chosen: Settings, event: Event, kind: EventKind, text: str, facts: Iterable[Fact] = ()) -> None:
-    """Record a map or the notes after an edit. Code memory also works without a database, and then has no record."""
+    """Record a code map or the notes after an edit. Nothing is recorded if code memory runs without a database."""
     if text and _has_memory(chosen):
         activity.record_reply(chosen, event, locate_project(chosen, event.folder).name, kind, text, facts)
 
 
-def _brief_on_prompt(found: HookFacts, news: list[Fact], max_tokens: int) -> briefings.Briefing:
-    """The first few new facts. A later fact does not count as one of them, and is shown even if the session has it."""
-    brought = {fact_id for fact in news for fact_id in found.later.get(fact.id, ())}
-    quoted = " ".join(found.passages.get(fact.id, "") for fact in news if ranks.is_episode(fact))
-    # A lesson is a sentence of its session's outcome.
-    first = [f for f in news if f.id not in brought and (ranks.is_episode(f) or f.content not in quoted)]
-    # If the session has a fact's later ones, it knows the subject.
-    unknown = {fact.id for fact in news}
-    first.sort(key=lambda fact: fact.id in found.later and unknown.isdisjoint(found.later[fact.id]))
+def _brief_on_prompt(found: HookFacts, unseen: list[Fact], max_tokens: int) -> briefings.Briefing:
+    """Format the first few unseen facts. Their newer facts are always shown, and do not count toward the limit."""
+    newer_ids = {fact_id for fact in unseen for fact_id in found.later.get(fact.id, ())}
+    quoted = " ".join(found.passages.get(fact.id, "") for fact in unseen if ranks.is_episode(fact))
+    # Skip a lesson that a shown episode already quotes.
+    first = [f for f in unseen if f.id not in newer_ids and (ranks.is_episode(f) or f.content not in quoted)]
+    # A fact goes last if the session has seen its newer facts, since the model already knows the subject.
+    unseen_ids = {fact.id for fact in unseen}
+    first.sort(key=lambda fact: fact.id in found.later and unseen_ids.isdisjoint(found.later[fact.id]))
     parts = {fact.id: _cut_to_passage(fact, found.passages.get(fact.id, fact.content)) for fact in found.facts}
     links = Arrangement(facts=list(parts.values()), later=found.later)
     facts = arranging.put_later_first([parts[fact.id] for fact in first[:PROMPT_FACTS_MAX]], links)
@@ -158,14 +159,14 @@ def _brief_on_prompt(found: HookFacts, news: list[Fact], max_tokens: int) -> bri
 
 
 def _cut_to_passage(fact: Fact, passage: str) -> Fact:
-    """The fact as it is shown beside a prompt. An episode has its date."""
+    """Return the fact with only the passage to show for a prompt. An episode gets its date."""
     if ranks.is_episode(fact):
         passage = f"On {times.parse(fact.valid_from).astimezone().date()}: {passage}"
     return structs.replace(fact, content=passage)
 
 
 def read_anchored(chosen: Settings, folder: Path) -> HookFacts:
-    """The anchored facts of a folder's project with their later facts, if code memory is in use."""
+    """Return the anchored facts of a folder's project and their newer facts, if code memory is in use."""
     if not (_has_memory(chosen) and chosen.code_enabled != "off" and chosen.code_folder.is_dir()):
         return HookFacts(facts=[])
     try:
@@ -178,7 +179,7 @@ def read_anchored(chosen: Settings, folder: Path) -> HookFacts:
 def _attach_anchors(chosen: Settings, event: Event, found: HookFacts, anchored: list[Fact]) -> HookFacts:
     if not (anchored or stored.collect_records(found.facts)):
         return found
-    from cortex.integrations.hooks import anchored_facts  # a memory without anchors imports no code memory
+    from cortex.integrations.hooks import anchored_facts  # without anchors, code memory is not imported
 
     return structs.replace(found, facts=anchored_facts.arrange_briefing(chosen, event, found, anchored))
 
@@ -188,7 +189,7 @@ def _has_memory(chosen: Settings) -> bool:
 
 
 def _strip_markup(prompt: str) -> str:
-    """A prompt without what the client added, and without what is private: it may go to a node."""
+    """Remove the client's additions and private text from a prompt, since it may be sent to a server."""
     if "<" not in prompt:
         return prompt
     from cortex.importers.transcripts import private_text  # few prompts need its patterns
@@ -198,27 +199,27 @@ def _strip_markup(prompt: str) -> str:
 
 
 def _select_with_unsaved(chosen: Settings, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
-    from cortex.integrations.hooks import unsaved_notes  # parses the notes, which seldom have changed
+    from cortex.integrations.hooks import unsaved_notes  # parses the notes, which rarely change
 
-    # First, so that a change that is saved meanwhile is in at least one of the two.
+    # Read the changes first, so that one that is saved meanwhile appears in at least one of the two results.
     changes = unsaved_notes.read_changes(chosen, unsaved, event.host)
     found = _select(chosen, event, query) if _has_memory(chosen) else HookFacts(facts=[])
     return unsaved_notes.apply_changes(found, changes, query.project)
 
 
 def _select(chosen: Settings, event: Event, query: HookQuery) -> HookFacts:
-    """The facts for a query, without those that the client reads in its own files."""
+    """Return the facts for a query, except those that the client already reads in its own files."""
     place = document_naming.naming_context(event.folder, query.project, shared=chosen.url is not None)
     files, own_tag = InstructionFiles(event.host, place), captured.find_own_tag(event.host)
     found = _ask_memory(chosen, structs.replace(query, without_documents=tuple(files.documents)), own_tag)
-    # A local node knows nothing of the client.
+    # A local server does not know the client, so filter out the client's own notes here.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not files.contain(fact)]
     return structs.replace(found, facts=arranging.put_later_first(facts, found))
 
 
 def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
-    """The shared facts, and those of the private file if there is one."""
+    """Select from the shared facts, and from the private database if there is one."""
     with closing(HookFiles(chosen, without_tag)) as files:
         if not files.has_private():
             if chosen.url is None and stat_or_none(chosen.db) is None:
@@ -229,7 +230,7 @@ def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = No
             return files.select_facts(query, private=True)
         private = files.select_facts(query, private=True, links=chosen.url is not None)
         shared = _ask_shared(chosen, files, query, hides_user=hides_user, links=False)
-        # A local node answers for both files, and has already left other people's facts out.
+        # A local server searches both databases, and has already left out other people's facts.
         is_routed = chosen.url is None and query.project != USER
         merged = merge_hook_facts(
             shared, private, hides_user=hides_user and not is_routed, by_type=query.prompt is None
@@ -240,39 +241,39 @@ def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = No
 def _ask_shared(
     chosen: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool, links: bool = True
 ) -> HookFacts:
-    """Ask the node that the settings name; for a prompt also one that serves the file, since it has the model."""
-    if query.prompt and invocation.CURRENT.get().is_forwarded and (found := _match_meaning(chosen, files, query)):
+    """Query the configured server or the database. For a prompt, prefer a local server, since it has the model."""
+    if query.prompt and invocation.CURRENT.get().is_forwarded and (found := _select_semantically(chosen, files, query)):
         return found
     local = node_file.find_node(chosen.db) if chosen.url is None and query.prompt else None
     if chosen.url is None and local is None:
         return files.select_facts(query, hides_user=hides_user, links=links)
-    from cortex.integrations.hooks import recall_from_node  # takes longer to import than the file takes to read
+    from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading the database
 
     try:
         return recall_from_node.select_facts(chosen, query, local)
     except CortexError as error:
         if local is None:
             raise
-        error_log.write_line(settings.home(), f"a prompt was matched by words alone: {error.message}")
+        error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
         return files.select_facts(query, hides_user=hides_user, links=links)
 
 
-def _match_meaning(chosen: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
-    """Select with the model of the resident process; None where words alone have to do."""
+def _select_semantically(chosen: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
+    """Select with the resident process's model. Return None if only full-text search is possible."""
     from cortex.integrations.hooks import recall_by_meaning
-    from cortex.retrieval.embed import choose  # the resident process has imported both
+    from cortex.retrieval.embed import choose  # the resident process has already imported both
 
     if chosen.embedder_kind != "local" or choose.why_unavailable(chosen) or not files.is_migrated():
         return None
     try:
         return recall_by_meaning.select_facts(chosen, query)
     except CortexError as error:
-        error_log.write_line(settings.home(), f"a prompt was matched by words alone: {error.message}")
+        error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
         return None
 
 
-def _checksum(fact: Fact, passage: str | None = None) -> int:
-    """Changes with anything that makes a fact worth telling again."""
+def _compute_checksum(fact: Fact, passage: str | None = None) -> int:
+    """Return a checksum that changes whenever a fact is worth showing again."""
     doubts = fact.verdict in {"disputed", "contested"}, fact.objection and fact.objection.reason
     outdated = [anchor.address for anchor in fact.anchors if anchor.is_outdated]
     return zlib.crc32(msgspec.json.encode((fact.id, fact.revision, doubts, passage, *outdated)))
@@ -288,7 +289,7 @@ def _read_tail(transcript: str, start: int) -> bytes:
 
 
 def _is_in_transcript(fact: Fact, transcript: bytes) -> bool:
-    """Whether the model stored a fact or got it from a tool. What was revised or voted on may have changed since."""
+    """Check whether the model stored a fact or got it from a tool. Revised or voted facts may have changed since."""
     is_outdated = any(anchor.is_outdated for anchor in fact.anchors)
     if is_outdated or fact.revision > 1 or fact.verdict != "none" or fact.objection is not None:
         return False

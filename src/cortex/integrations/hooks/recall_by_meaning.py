@@ -1,4 +1,4 @@
-"""Facts for a prompt, matched by meaning as well. Only the resident process does this, since it has the model."""
+"""Fact selection for a prompt with semantic search. Only the resident process does this, since it has the model."""
 
 import asyncio
 from contextlib import closing
@@ -15,16 +15,16 @@ from cortex.ops.invoke import invoke
 from cortex.ops.search.hook_facts import SelectHookFacts, select_hook_facts
 from cortex.settings import Settings
 
-# The most time for embedding the facts that commands have stored since the last search. A large backlog would not be
-# done in time anyway, so it only gets a little.
+# The time limits for embedding the facts stored since the last search. A large backlog would not finish in time anyway,
+# so it gets less.
 EMBED_FEW_MS = 500
 EMBED_BACKLOG_MS = 50
 
 
 def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
-    """Select from the shared and the private file, as a node does. Raises a CortexError, soon if a file is locked."""
-    hurried = structs.replace(settings, busy_timeout_ms=HOOK_BUSY_MS, project=query.project)
-    with closing(open_app(hurried, face="cli", create=False)) as app:
+    """Select from the shared and private databases, like a server. Raises a CortexError quickly if one is locked."""
+    hook_settings = structs.replace(settings, busy_timeout_ms=HOOK_BUSY_MS, project=query.project)
+    with closing(open_app(hook_settings, face="cli", create=False)) as app:
         return asyncio.run(_select(app, msgspec.convert(msgspec.to_builtins(query), SelectHookFacts)))
 
 
@@ -33,7 +33,7 @@ async def _select(app: App, request: SelectHookFacts) -> HookFacts:
     for opened in [ctx, await ctx.private.open()] if ctx.private.exists() else [ctx]:
         are_few = await opened.database.read(backlog.has_few_pending)
         await opened.semantic_index.settle_if_possible(for_ms=EMBED_FEW_MS if are_few else EMBED_BACKLOG_MS)
-    # A caller that is alone would wait a whole second for a backlog.
+    # With `alone` set, the search would wait a full second for the embedding backlog.
     found = await invoke(replace(ctx, caller=replace(ctx.caller, alone=False)), select_hook_facts, request)
     assert isinstance(found, HookFacts)
     return found

@@ -1,4 +1,4 @@
-"""Facts for a hook, read from the files on one connection each, since the client waits."""
+"""Fact selection for hooks directly from the databases, with one connection each because the client is waiting."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -21,9 +21,9 @@ from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
 from cortex.settings import Settings, project_detection
 
-# How long a hook waits for a locked file, while its host waits for the hook.
+# The wait for a locked database. It is short because the client is waiting for the hook.
 HOOK_BUSY_MS = 200
-# A hook has no time to migrate a file from before clusters and hubs. Empty tables stand in for those that it lacks.
+# A hook has no time to migrate a database from before clusters and hubs, so temporary tables replace the missing ones.
 _TABLES_OF_SYNC = (
     "CREATE TEMP TABLE member AS SELECT 1 AS id, NULL AS seen; CREATE TEMP TABLE hub_unvouched (name);"
     " CREATE TEMP TABLE hub_verdict (fact, digest, verdict, resolved, sigma_e6, tenths, vouched_sum, objection)"
@@ -43,7 +43,7 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class HookFiles:
-    """The shared and the private file of a memory. Each is opened at its first use, and read in one snapshot."""
+    """The shared and private databases of a memory. Each is opened on first use and read in one snapshot."""
 
     def __init__(self, settings: Settings, without_tag: str | None = None) -> None:
         self._settings = settings
@@ -51,18 +51,17 @@ class HookFiles:
         self._opened: dict[Path, Tx] = {}
 
     def close(self) -> None:
-        """Close the files that were opened."""
         for tx in self._opened.values():
             tx.close()
 
     def keeps_user(self) -> bool:
-        """Whether this memory keeps its `user` facts in the private file."""
+        """Check whether this memory stores its `user` facts in the private database."""
         with self.read_private() as tx:
             return tx is not None and private_facts.keeps_user(tx)
 
     def is_migrated(self) -> bool:
-        """Whether the files have the newest schema, so that opening them for writing takes no time."""
-        from cortex.db import migrate  # only the resident process asks
+        """Check whether the databases have the newest schema, so that opening them for writing is fast."""
+        from cortex.db import migrate  # only the resident process needs it
 
         for path in [self._settings.db, *[self._settings.private_db] * self.has_private()]:
             with self._read(path) as tx:
@@ -71,13 +70,12 @@ class HookFiles:
         return True
 
     def has_private(self) -> bool:
-        """Whether there is a private file to read."""
         with self.read_private() as tx:
             return tx is not None
 
     @contextmanager
     def read_private(self) -> Iterator[Tx | None]:
-        """The private file; None if there is none, or another process is still creating it."""
+        """Yield the private database, or None if it is missing or another process is still creating it."""
         if stat_or_none(self._settings.private_db) is None:
             yield None
             return
@@ -87,9 +85,9 @@ class HookFiles:
     def select_facts(
         self, query: HookQuery, *, private: bool = False, hides_user: bool = False, links: bool = True
     ) -> HookFacts:
-        """Select from one file, by words alone. Raises as opening and reading it does, soon if it is locked.
+        """Select from one database with full-text search only. Raises quickly if the database is locked.
 
-        Without `links`, later facts and repeats are left to `link_files`.
+        Without `links`, newer and duplicate facts are left for `link_files` to add.
         """
         path = self._settings.private_db if private else self._settings.db
         filters = _make_filters(query, self._without_tag if private else None, hides_user=hides_user)
@@ -109,7 +107,7 @@ class HookFiles:
             return selection.select_for_prompt(tx, filters, now, query.prompt, loosely=query.loosely, links=links)
 
     def link_files(self, found: HookFacts, query: HookQuery, *, hides_user: bool) -> HookFacts:
-        """The merged facts of both files, with the repeats and later facts that one file has for the other."""
+        """Add the duplicates and newer facts that each database has for the other's facts to a merged result."""
         with self._read(self._settings.db) as shared, self._read(self._settings.private_db) as private:
             if not found.facts or is_cortex4(shared):
                 return found
@@ -124,7 +122,7 @@ class HookFiles:
 
     @contextmanager
     def read_sources(self, query: HookQuery) -> Iterator[tuple[list[Source], str] | None]:
-        """The local files and the time that counts as now. None without a file, or with one that is not migrated."""
+        """Yield the local databases and the effective current time, or None if they are missing or not migrated."""
         hides_user, paths = self.keeps_user(), [self._settings.private_db] * self.has_private()
         if self._settings.url is None and stat_or_none(self._settings.db) is not None:
             paths.insert(0, self._settings.db)
@@ -154,13 +152,13 @@ class HookFiles:
 
 
 def keeps_user(settings: Settings) -> bool:
-    """As `HookFiles.keeps_user`, on a connection of its own."""
+    """Like `HookFiles.keeps_user`, with its own connection."""
     with closing(HookFiles(settings)) as files:
         return files.keeps_user()
 
 
 def select_facts(settings: Settings, query: HookQuery, *, hides_user: bool = False) -> HookFacts:
-    """As `HookFiles.select_facts` for the shared file, on a connection of its own."""
+    """Like `HookFiles.select_facts` for the shared database, with its own connection."""
     with closing(HookFiles(settings)) as files:
         return files.select_facts(query, hides_user=hides_user)
 

@@ -1,6 +1,6 @@
-"""Facts for a hook, asked of a node.
+"""Fact selection for hooks from a server.
 
-By one small request: the client that the rest of Cortex uses takes longer to import than a node takes to answer.
+It sends one small request itself, because importing the usual REST client takes longer than a server takes to respond.
 """
 
 import msgspec
@@ -17,24 +17,24 @@ from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
 
-# After this the hook reads the file itself.
+# After this time, the hook reads the database itself.
 LOCAL_NODE_SECONDS = 1.0
-# Facts about code and the review queue only add to what a hook says, and must leave time for the rest.
+# Facts about code and the review queue are optional, and must leave time for the rest of the reply.
 ANCHORED_SECONDS = 0.4
 
 
 def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None) -> HookFacts:
-    """Ask the `local` node, or else the one that the settings name. Raises a CortexError where it gives no answer."""
+    """Query the `local` server, or else the configured one. Raises a CortexError if the request fails."""
     try:
         return msgspec.json.decode(_post(settings, local, query.project, "hook-facts", query), type=HookFacts)
     except Invalid:
         if not query.loosely:
             raise
-        return select_facts(settings, structs.replace(query, loosely=False), local)  # an earlier version
+        return select_facts(settings, structs.replace(query, loosely=False), local)  # an older server rejects `loosely`
     except NotFound:
         if query.prompt is not None:
             raise
-    # A node of an earlier version still has the briefing.
+    # An older server lacks this route, but can still return a briefing.
     answer = _post(settings, local, query.project, "recall", {"max_tokens": query.max_tokens})
     recalled = msgspec.json.decode(answer, type=Briefing).facts
     return HookFacts(
@@ -52,7 +52,7 @@ class _ReviewCount(msgspec.Struct):
 
 
 def count_review(settings: Settings, project: str) -> int:
-    """Fetch the number of items in the review queue from the configured node."""
+    """Fetch the number of items in the review queue from the configured server."""
     return msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount).waiting
 
 
@@ -64,25 +64,29 @@ def _choose_seconds(local: NodeAddress | None, body: object) -> float:
 
 def _post(settings: Settings, local: NodeAddress | None, project: str, route: str, body: object) -> bytes:
     url = settings.url if local is None else local.url
-    assert url is not None, "there is a node to ask"
-    # No agent is named: all get the same answer, and the key may be that of another agent.
-    sent = headers(structs.replace(settings, agent=None), project)
-    answer = http_post.post(
+    assert url is not None, "a server URL is required"
+    # Send no agent name. The response is the same for all agents, and the API key may belong to another agent.
+    request_headers = headers(structs.replace(settings, agent=None), project)
+    response = http_post.post(
         f"{url.rstrip('/')}/v1/{route}",
         msgspec.json.encode(body),
         kind=http_post.JSON,
         most=limits.CLIENT_ANSWER_BYTES_MAX,
         seconds=_choose_seconds(local, body),
-        headers=sent if local is None else sent | {"authorization": f"Bearer {local.secret}"},
+        headers=request_headers if local is None else request_headers | {"authorization": f"Bearer {local.secret}"},
         trust=None if settings.url_ca is None else ssl_context(settings.url_ca),
     )
     host = http_post.host_of(url)
-    if isinstance(answer, http_post.HttpFailure):
-        raise Unavailable(f"{host} is {answer.kind} {answer.why}".rstrip(), "see `url`")
-    if answer.status == 404:
-        raise NotFound(f"{host} has no /v1/{route}: it may run an earlier version", "upgrade and restart the node")
-    if answer.status in {400, 422}:
-        raise Invalid(f"{host} refused the hook's request: {answer.said()}", "upgrade and restart the node")
-    if answer.status != 200:
-        raise Unavailable(f"{host} answers {answer.status}: {answer.said()}", "see `url`")
-    return answer.body
+    if isinstance(response, http_post.HttpFailure):
+        raise Unavailable(
+            f"the request to {host} failed ({response.kind}) {response.why}".rstrip(), "check the setting `url`"
+        )
+    if response.status == 404:
+        raise NotFound(f"{host} has no /v1/{route}: it may run an earlier version", "upgrade and restart the server")
+    if response.status in {400, 422}:
+        raise Invalid(f"{host} refused the hook's request: {response.said()}", "upgrade and restart the server")
+    if response.status != 200:
+        raise Unavailable(
+            f"{host} responded with status {response.status}: {response.said()}", "check the setting `url`"
+        )
+    return response.body

@@ -17,19 +17,19 @@ from cortex.memory.updates.reading import Source
 from cortex.settings import Settings
 
 MENTION_SECONDS = 7 * 86_400
-# Asking a node delays the session, so a short queue is not asked for again at once.
+# Querying a server delays the session start, so after a short queue it is not queried again for this long.
 NODE_ASKED_SECONDS = 86_400
-# Most sessions find a short queue, and they look no further than this.
+# The revisions to check in the first, quick count. Most sessions find a short queue and stop there.
 QUICK_REVISIONS = 200
-# For this long a short queue is counted again only if enough facts were stored to make it long.
+# Within this time, a short queue is recounted only if enough facts were stored to make it long.
 RECOUNT_SECONDS = 3_600
 
 
 def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
-    """The line, if enough items wait and it was not shown this week."""
+    """Return the line if enough items are waiting and it was not shown this week."""
     try:
         chosen = settings.load(flags=flags, cwd=event.folder)
-    except Forbidden:  # the briefing has said why
+    except Forbidden:  # the briefing has already explained this
         return None
     path = settings.home() / "hooks" / "review" / ids.uuid8(chosen.url or str(chosen.db))
     if 0 < _read_due(path) - time.time() <= MENTION_SECONDS:
@@ -40,9 +40,9 @@ def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
         try:
             folders.make_folder(settings.home(), "review")
             path.write_text(str(time.time() + (MENTION_SECONDS if is_long else NODE_ASKED_SECONDS)), encoding="ascii")
-        except OSError:  # without a place to remember it, every session would show it
+        except OSError:  # if the time cannot be recorded, every session would show the line
             return None
-    return f"Cortex: {count} items wait for `cortex review`." if is_long else None
+    return f"Cortex: {count} items are waiting for `cortex review`." if is_long else None
 
 
 def _read_due(path: Path) -> float:
@@ -55,9 +55,9 @@ def _read_due(path: Path) -> float:
 def _count_waiting(chosen: Settings, project: str) -> int:
     count = 0
     if chosen.url is not None:
-        from cortex.integrations.hooks import recall_from_node  # takes longer to import than a file takes to read
+        from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading a database
 
-        with suppress(CortexError):  # the node is slow, or of a version without the review
+        with suppress(CortexError):  # the server is slow, or too old to have a review queue
             count = recall_from_node.count_review(chosen, project)
     with closing(HookFiles(chosen)) as files, files.read_sources(HookQuery(project=project)) as reading:
         if reading is None:

@@ -1,4 +1,4 @@
-"""Save the entries of the queue. A session has one shared fact, which is revised as it goes on."""
+"""Saving of the queue's entries. Each agent session has one shared fact, which is revised as the session continues."""
 
 import asyncio
 import os
@@ -52,7 +52,7 @@ _SUBJECTS: Mapping[type, str] = {
 
 
 def save_waiting(home: Path) -> set[Path]:
-    """Save all that waits. Returns the files of the entries that cannot be saved: they wait on, and why is noted."""
+    """Save all queued entries. Log the ones that fail, which stay queued, and return their paths."""
     failed, memories = set(), {}
     for path in save_queue.next_to_save(home):
         entry = None
@@ -61,12 +61,11 @@ def save_waiting(home: Path) -> set[Path]:
                 if entry is not None:
                     chosen = asyncio.run(_save_entry(home, entry))
                     memories[chosen.db, chosen.url] = chosen
-        except Exception as error:  # noqa: BLE001 - `cortex doctor` tells of it; one entry must not hold up the others
+        # one entry must not block the others, and `cortex doctor` reports the error
+        except Exception as error:  # noqa: BLE001
             failed.add(path)
-            told = error if isinstance(error, CortexError | OSError) else repr(error)
-            error_log.write_line(
-                home, f"{_SUBJECTS.get(type(entry), 'what happened in a session')} is not saved yet: {told}"
-            )
+            reason = error if isinstance(error, CortexError | OSError) else repr(error)
+            error_log.write_line(home, f"{_SUBJECTS.get(type(entry), 'a session')} is not saved yet: {reason}")
     for chosen in memories.values():
         try:
             asyncio.run(_finish(chosen))
@@ -79,7 +78,7 @@ def save_waiting(home: Path) -> set[Path]:
 async def _finish(chosen: Settings) -> None:
     """Embed and link the new facts, so that the next session's hooks need no model.
 
-    Also creates the shared file next to a private one, since commands such as `retract` need it.
+    Also create the shared database next to a private one, since commands such as `retract` need it.
     """
     has_private = chosen.private_db.exists()
     if chosen.url is None and (has_private or chosen.db.exists()):
@@ -93,16 +92,16 @@ async def _finish(chosen: Settings) -> None:
         indexes = [app.context.semantic_index]
         if chosen.url is None and has_private:
             indexes.append((await app.context.private.open()).semantic_index)
-    # An index remembers its failure only for as long as this process lives. Having no model is no failure.
+    # An index keeps its error only in memory, so raise it to get it logged. A missing model is not an error.
     for index in indexes:
         if index.trouble and not (index.embedder.unwanted or index.embedder.absent):
             raise Unavailable(index.trouble, "run `cortex embed`")
 
 
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
-    """Returns the settings of the entry's memory."""
+    """Save one entry, and return the settings of its memory."""
     folder = Path(entry.folder) if isinstance(entry, QueuedSession) else home
-    chosen = settings.load(flags=entry.flags, environ=_environment(entry), cwd=folder)
+    chosen = settings.load(flags=entry.flags, environ=_build_environment(entry), cwd=folder)
     if isinstance(entry, QueuedRule):
         await save_private.save_rule(chosen, entry)
     elif isinstance(entry, QueuedCandidate):
@@ -115,20 +114,20 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 
 
 async def _save_session(home: Path, chosen: Settings, session: QueuedSession) -> None:
-    log = _happened(session)
+    log = _read_session_log(session)
     forgotten: list[str] = []
     try:
         if lessons := session_summary.collect_lessons(log):
             forgotten = await save_private.save_lessons(chosen, session, lessons)
-    except (Invalid, TooLarge) as error:  # it would be refused again
+    except (Invalid, TooLarge) as error:  # a retry would be rejected too
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
-    finally:  # a damaged private file must not cost the episode
+    finally:  # save the episode even if the private database is damaged
         summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, Path(session.folder), forgotten)
         if summary is not None:
             await _save_episode(home, chosen, session, log, summary)
 
 
-def _as_instant(time: str | None) -> Instant | None:
+def _to_instant(time: str | None) -> Instant | None:
     return None if time is None else Instant(time)
 
 
@@ -140,14 +139,14 @@ async def _save_episode(
     with sessions.session_state(home, session.session) as remembered:
         known_id = remembered.episode if remembered.place == place else None
     episode = describe_episode(chosen, session.host, folder, log, summary)
-    async with _memory(chosen, folder) as memory:
+    async with _open_memory(chosen, folder) as memory:
         if await _is_shared(chosen, memory):
             summary = structs.replace(summary, asked=[])
         try:
-            fact_id = await _keep(memory, session, summary, episode, known_id)
+            fact_id = await _store_or_revise(memory, session, summary, episode, known_id)
         except (Invalid, TooLarge, Forbidden) as error:
-            # It would be refused again.
-            error_log.write_line(home, f"what happened in a session is not kept: {error.message}")
+            # A retry would be rejected too.
+            error_log.write_line(home, f"a session was not saved: {error.message}")
             return
         if fact_id != known_id:
             project = settings.default_project(chosen, folder)
@@ -160,7 +159,7 @@ async def _save_episode(
 
 
 async def _is_shared(chosen: Settings, memory: _Memory) -> bool:
-    """Whether the memory's facts leave this machine: it is on a node, is a hub or a device, or is in a cluster."""
+    """Check whether facts leave this machine, because the memory is on a server, hub, device or cluster member."""
     if isinstance(memory, Client) or chosen.hub_url or chosen.cluster_peers:
         return True
     if chosen.hub_file.exists() or chosen.roster_path.exists():
@@ -171,19 +170,19 @@ async def _is_shared(chosen: Settings, memory: _Memory) -> bool:
 async def _draw_patterns(memory: _Memory, home: Path) -> None:
     try:
         await memory.call(DrawPatterns())
-    except CortexError as error:  # the session is saved, and counts at the next drawing
-        error_log.write_line(home, f"no patterns were drawn: {error.message}")
+    except CortexError as error:  # the session is saved, so the next run includes it
+        error_log.write_line(home, f"cannot update the patterns from past sessions: {error.message}")
 
 
-def _environment(entry: QueueEntry) -> Mapping[str, str]:
-    """The variables of this process, without a key that it has for another node than the entry's."""
+def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
+    """Return this process's environment, without its API key if that is for another server than the entry's."""
     if os.environ.get("CORTEX_URL") in {None, "", entry.flags.get("url")}:
         return os.environ
     return {name: value for name, value in os.environ.items() if name != "CORTEX_KEY"}
 
 
-def _happened(session: QueuedSession) -> SessionLog:
-    """What the transcript says; of a host that keeps none, what it said at the event itself."""
+def _read_session_log(session: QueuedSession) -> SessionLog:
+    """Read the session's transcript, and add the event's prompt and answer for clients that keep none."""
     happened = transcripts.read(Path(session.transcript)) if session.transcript else SessionLog()
     if session.prompt and not happened.prompts:
         happened.asked(session.prompt)
@@ -192,26 +191,26 @@ def _happened(session: QueuedSession) -> SessionLog:
     return happened
 
 
-async def _keep(
+async def _store_or_revise(
     memory: _Memory, session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None, known_id: str | None
 ) -> str:
-    """Store the fact of a session, or say in it what happened since. Returns its id."""
-    beside: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
-    beside |= {EPISODE: to_builtins(episode)} if episode else {}
+    """Store a session's fact, or revise it with what has happened since. Return its id."""
+    meta: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
+    meta |= {EPISODE: to_builtins(episode)} if episode else {}
     key = kept_sessions.session_key(session.session)
     if known_id is None:
         new = StoreFact(
             content=summary.content,
             type=kept_sessions.TYPE,
             key=key,
-            meta=beside,
+            meta=meta,
             source=session.host,
             confidence="inferred",
-            valid_from=_as_instant(summary.at or session.at),
+            valid_from=_to_instant(summary.at or session.at),
         )
         return (await memory.call(new)).id
-    revision = ReviseFact(id=known_id, content=summary.content, meta=beside, valid_from=_as_instant(summary.at))
-    # A retracted or forgotten episode does not come back.
+    revision = ReviseFact(id=known_id, content=summary.content, meta=meta, valid_from=_to_instant(summary.at))
+    # A retracted or forgotten episode is not stored again.
     with suppress(NotFound, Conflict):
         try:
             await memory.call(revision)
@@ -223,10 +222,9 @@ async def _keep(
 
 
 @asynccontextmanager
-async def _memory(chosen: Settings, folder: Path) -> AsyncIterator[_Memory]:
-    """The memory that the settings name."""
+async def _open_memory(chosen: Settings, folder: Path) -> AsyncIterator[_Memory]:
     if chosen.url is not None:
-        async with Client(await _admitted(chosen, folder), folder) as node:
+        async with Client(await _choose_permitted_agent(chosen, folder), folder) as node:
             yield node
         return
     app = open_app(chosen, face="cli", cwd=folder)
@@ -236,12 +234,13 @@ async def _memory(chosen: Settings, folder: Path) -> AsyncIterator[_Memory]:
         app.close()
 
 
-async def _admitted(chosen: Settings, folder: Path) -> Settings:
-    """The settings with an agent that the node lets write with their key."""
+async def _choose_permitted_agent(chosen: Settings, folder: Path) -> Settings:
+    """Return the settings with an agent name that the server accepts for their API key."""
     try:
         async with Client(chosen, folder) as node:
             await node.call(ListProjects())
     except Forbidden:
-        # The key was made for one agent, or other keys are for this one. Who gives no name writes under the key's own.
+        # The API key belongs to another agent, or this agent has its own keys. Without a name, the server uses the
+        # key's agent.
         return structs.replace(chosen, agent=None)
     return chosen

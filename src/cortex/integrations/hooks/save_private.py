@@ -1,4 +1,4 @@
-"""Write captured facts to the private file: lessons, rules, candidates, and the clients' notes."""
+"""Saving of captured facts to the private database: lessons, rules, candidates, and the clients' notes."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -31,7 +31,7 @@ from cortex.settings.project_detection import USER
 
 
 async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
-    """Store the lessons that are new, up to the session's limit. Returns those that the user has forgotten."""
+    """Store the new lessons, up to the session's limit. Return the lessons that were erased with `forget`."""
     with sessions.session_state(chosen.home, session.session) as remembered:
         limit = session_summary.SESSION_LESSONS_MAX - remembered.lessons
     facts = [
@@ -59,8 +59,8 @@ async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[L
 
 
 def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
-    chosen = (captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons)
-    return [fact_id for fact_id in chosen if not captured.is_used(tx, fact_id)]
+    lesson_ids = (captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons)
+    return [fact_id for fact_id in lesson_ids if not captured.is_used(tx, fact_id)]
 
 
 async def save_rule(chosen: Settings, rule: QueuedRule) -> None:
@@ -71,13 +71,13 @@ async def save_rule(chosen: Settings, rule: QueuedRule) -> None:
     async with _open(chosen) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
         find = partial(captured.find_waiting_candidate, project=ctx.caller.project, text=_read_statement(rule.text))
-        # Erased and not retracted, so that forgetting the rule leaves no copy of it.
+        # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
         if (candidate_id := await ctx.database.read(find)) is not None:
             await forget.run(ctx, ForgetFact(id=candidate_id))
 
 
 async def save_candidate(chosen: Settings, candidate: QueuedCandidate) -> None:
-    """Store a candidate as a fact that has already ended, unless the project ever had it or has it as a rule."""
+    """Store a candidate as an already expired fact, unless the project ever had it or now has it as a rule."""
     fact = NewFact(
         content=candidate.text,
         type=candidate.type,
@@ -101,14 +101,14 @@ async def save_candidate(chosen: Settings, candidate: QueuedCandidate) -> None:
 
 
 def _read_statement(rule: str) -> str:
-    """The words that "Please always use pnpm." and "From now on, always use pnpm" have in common."""
+    """Normalize a rule, so that "Please always use pnpm." equals "From now on, always use pnpm"."""
     return rules.strip_framing(rule).casefold()
 
 
 async def save_folders(chosen: Settings, queued: QueuedFolders) -> None:
-    """Bring the facts of the memory folders up to date. Creates no private file for empty folders."""
+    """Update the facts of the memory folders. Empty folders do not create a private database."""
     root = Path(queued.root)
-    stamp = memory_folders.compute_stamp(queued.folders)  # first, so that a change from now on is noticed
+    stamp = memory_folders.compute_stamp(queued.folders)  # first, so that any later change is noticed
     changes = FolderChanges() if chosen.private_db.exists() else compare_folders(None, queued.folders, root)
     if changes.changed or chosen.private_db.exists():
         async with _open(chosen) as ctx:
@@ -116,7 +116,7 @@ async def save_folders(chosen: Settings, queued: QueuedFolders) -> None:
             await _apply_changes(ctx, changes)
     if not memory_folders.is_saved(chosen, root, stamp):
         for path, reason in changes.unread.items():
-            error_log.write_line(chosen.home, f"the memory in {path} was not read: {reason}")
+            error_log.write_line(chosen.home, f"skipped the memory notes in {path}: {reason}")
         memory_folders.mark_saved(chosen, root, stamp)
 
 
@@ -128,7 +128,7 @@ async def _apply_changes(ctx: Context, changes: FolderChanges) -> None:
     for change in changes.changed:
         try:
             await _save_note(replace(ctx, caller=replace(ctx.caller, actor=clients.agent_name(change.client))), change)
-        except (Invalid, TooLarge) as error:  # it would be refused again
+        except (Invalid, TooLarge) as error:  # a retry would be rejected too
             changes.unread[Path(change.origin.file)] = error.message
 
 
@@ -156,7 +156,7 @@ async def _revise(ctx: Context, request: ReviseFact) -> None:
     try:
         await revise.run(ctx, request)
     except (NotFound, Conflict):
-        return  # the user changed the fact meanwhile, and the next comparison starts from that
+        return  # The user changed the fact meanwhile. The next comparison starts from that version.
 
 
 def _add_origin(fact: Fact | None, origin: NoteOrigin) -> dict[str, object]:

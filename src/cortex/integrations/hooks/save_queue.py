@@ -1,6 +1,6 @@
-"""What is waiting to be saved: a hook writes down where it is found, and another process saves it after the hook's end.
+"""The save queue. A hook writes an entry, and a background process saves it after the hook has exited.
 
-So no host waits for the memory to be opened, and what a process could not save is there for the next one.
+The client therefore never waits for the database to open, and an entry that fails stays queued for the next process.
 """
 
 import os
@@ -22,19 +22,19 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event
 
-# How often a session is saved while it goes on.
+# The interval at which a running session is saved.
 HOOK_SAVE_SECONDS = 600
 HOOK_WAITING_MAX = 100
 RULE_STUCK_SECONDS = 120
 HOOK_WAITING_SECONDS = 7 * 86_400
 
 _TAKEN = ".taken"
-# The beginnings of the names of files. Those of sessions have none.
+# File name prefixes. Session entries have none.
 _RULE, _CANDIDATE, _FOLDERS = "rule-", "candidate-", "notes-"
 
 
 class QueuedSession(Struct, frozen=True, kw_only=True):
-    """A session to be saved as it is now. `flags` are settings that hold for it in whichever shell that happens."""
+    """A session to save in its current state. `flags` pin its settings, since another shell may save it."""
 
     host: str
     session: str
@@ -43,7 +43,7 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     prompt: str
     answer: str
     flags: dict[str, str]
-    # When it was queued.
+    # The time at which it was queued.
     at: str | None = None
 
 
@@ -87,9 +87,11 @@ QueueEntry: TypeAlias = QueuedSession | QueuedRule | QueuedCandidate | QueuedFol
 
 
 def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
-    """Queue rules durably. Raises Unavailable if so many wait that saving evidently fails."""
+    """Queue rules durably. Raises Unavailable if so many are queued that saving must be failing."""
     if sum(path.name.startswith(_RULE) for path in queued_paths(home)) >= HOOK_WAITING_MAX:
-        raise Unavailable(f"a rule was not stored: {HOOK_WAITING_MAX} others wait", "run `cortex doctor`")
+        raise Unavailable(
+            f"a rule was not stored: {HOOK_WAITING_MAX} others are still waiting to be saved", "run `cortex doctor`"
+        )
     for rule in rules:
         _write(home, _RULE + ids.uuid8(ascii((rule.id, rule.flags.get("db"), rule.flags.get("url")))), rule)
 
@@ -109,8 +111,8 @@ def _write(home: Path, name: str, entry: QueueEntry) -> None:
 
 
 def count_stuck_rules(home: Path) -> int:
-    """How many rules have waited for longer than saving takes."""
-    stamps = (files.stat_or_none(path) for path in _folder(home).glob(f"{_RULE}*"))
+    """Count the rules that have been queued for longer than saving takes."""
+    stamps = (files.stat_or_none(path) for path in _locate_queue(home).glob(f"{_RULE}*"))
     return sum(stamp is not None and time.time() - stamp.st_mtime > RULE_STUCK_SECONDS for stamp in stamps)
 
 
@@ -122,9 +124,9 @@ def start_saving(home: Path) -> None:
 
 
 def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) -> bool:
-    """Queue a session as it is now; unless `always`, only if it was last saved long ago. Returns whether it did."""
+    """Queue a session, and return whether it was queued. Without `always`, skip one that was saved recently."""
     if not event.session or not (event.transcript or event.prompt):
-        return False  # the host tells nothing of what happened
+        return False  # the client reported nothing to save
     now = time.time()
     with sessions.session_state(home, event.session) as remembered:
         if not always and 0 <= now - remembered.saved < HOOK_SAVE_SECONDS and not _has_lesson(event.answer):
@@ -136,7 +138,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
 
         prompt, private = split_private(prompt)
         answer = PrivateWords([private], [prompt]).leave_out(answer)
-    told = QueuedSession(
+    entry = QueuedSession(
         host=event.host,
         session=event.session,
         folder=str(event.folder),
@@ -146,12 +148,12 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
         flags=settle_flags(event, flags),
         at=times.now(),
     )
-    _write(home, ids.uuid8(event.session), told)  # in place of what was waiting of it
+    _write(home, ids.uuid8(event.session), entry)  # replaces the session's earlier entry
     return True
 
 
 def _has_lesson(answer: str) -> bool:
-    """A turn with a lesson is saved at once: a session whose terminal is closed reports no end."""
+    """Check for a lesson. Such a turn is saved at once, since closing a terminal sends no session end event."""
     if not cues.may_hold_lesson(answer):
         return False
     from cortex.importers.transcripts.outcomes import find_lessons  # few answers need its patterns
@@ -160,9 +162,9 @@ def _has_lesson(answer: str) -> bool:
 
 
 def settle_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
-    """Which memory and project a session belongs to, and who writes, by what is set here and now.
+    """Resolve a session's memory, project and agent from the current settings.
 
-    Another hook may save it, from a shell that names others, and when its folder is gone.
+    Another hook may save the session later, with different settings or after its folder is gone.
     """
     from cortex.memory.project_location import locate_project  # imports SQLite, which most turns do not need
 
@@ -170,76 +172,75 @@ def settle_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
     try:
         chosen = settings.load(flags=flags, cwd=event.folder)
     except CortexError:
-        return {**flags, "agent": agent}  # whoever saves it meets the same fault, and writes it down
+        return {**flags, "agent": agent}  # the saving process gets the same error and logs it
     memory = {"db": str(chosen.db)} if chosen.url is None else {"url": chosen.url}
     return {**memory, "project": locate_project(chosen, event.folder).name, "agent": chosen.agent or agent}
 
 
 def queued_paths(home: Path) -> set[Path]:
-    """The files of what is waiting, also where somebody is saving it."""
-    folder = _folder(home)
+    """Return the paths of the queued entries, including those that are being saved."""
+    folder = _locate_queue(home)
     return {*folder.glob("*.json"), *(path.with_suffix(".json") for path in folder.glob(f"*{_TAKEN}"))}
 
 
 @contextmanager
 def save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
-    """Keep others from saving, since two would store the same session twice. False where another is at it.
+    """Hold the save lock, so that a session is not stored twice. Yield False if another process holds it.
 
-    Who is `patient` waits until that one has ended. Raises Unavailable where it does not.
+    With `patient`, wait for the lock instead, and raise Unavailable on a timeout.
     """
     handle = os.open(folders.make_folder(home) / "saving", os.O_RDWR | os.O_CREAT, 0o600)
     try:
         if patient:
-            with file_lock.locked(handle, "what waits to be saved"):
+            with file_lock.locked(handle, "the save queue"):
                 yield True
         else:
-            with file_lock.try_lock(handle) as ours:
-                yield ours
+            with file_lock.try_lock(handle) as is_acquired:
+                yield is_acquired
     finally:
         os.close(handle)
 
 
 def next_to_save(home: Path) -> list[Path]:
-    """The files of what is to be saved. What has waited for too long, or is too much, is given up.
+    """Return the entries to save, and delete those that are too old or exceed the limit. Hold the save lock.
 
-    Rules come first and are never given up, since the user was told that they are stored.
-    To be called within `save_lock`.
+    Rules come first and are never deleted, since the user was told that they are stored.
     """
-    for left in _folder(home).glob(f"*{_TAKEN}"):
-        _put_back(left)  # whoever took it was killed
-    waiting = sorted((path.stat().st_mtime, path) for path in _folder(home).glob("*.json"))
+    for abandoned in _locate_queue(home).glob(f"*{_TAKEN}"):
+        _put_back(abandoned)  # the process that claimed it was killed
+    waiting = sorted((path.stat().st_mtime, path) for path in _locate_queue(home).glob("*.json"))
     rules = [path for _, path in waiting if path.name.startswith(_RULE)]
-    found = [(at, path) for at, path in waiting if path not in rules]
-    late = time.time() - HOOK_WAITING_SECONDS
-    kept = [path for at, path in found[-HOOK_WAITING_MAX:] if at > late]
-    for _, path in found:
-        if path not in kept:
+    others = [(at, path) for at, path in waiting if path not in rules]
+    oldest_allowed = time.time() - HOOK_WAITING_SECONDS
+    retained = [path for at, path in others[-HOOK_WAITING_MAX:] if at > oldest_allowed]
+    for _, path in others:
+        if path not in retained:
             path.unlink(missing_ok=True)
-    return [*rules, *kept]
+    return [*rules, *retained]
 
 
 @contextmanager
 def claim_entry(path: Path) -> Iterator[QueueEntry | None]:
-    """What a file holds, None for nothing that can be read. It is gone after the block; where that raises, it waits on.
+    """Claim an entry and yield it, or None if it is unreadable. Delete it afterwards, unless the block raises.
 
-    A hook may write the same session down anew meanwhile: that is another file.
+    A hook may queue the same session again meanwhile. That creates a separate file.
     """
-    mine = path.with_suffix(_TAKEN)
-    path.replace(mine)
+    claimed = path.with_suffix(_TAKEN)
+    path.replace(claimed)
     try:
-        yield _read(mine)
+        yield _read(claimed)
     except BaseException:
-        _put_back(mine)
+        _put_back(claimed)
         raise
-    mine.unlink()
+    claimed.unlink()
 
 
-def _put_back(mine: Path) -> None:
-    path = mine.with_suffix(".json")
+def _put_back(claimed: Path) -> None:
+    path = claimed.with_suffix(".json")
     if path.exists():
-        mine.unlink()  # what was written since says it all
+        claimed.unlink()  # the newer entry replaces it
     else:
-        mine.replace(path)
+        claimed.replace(path)
 
 
 def _read(path: Path) -> QueueEntry | None:
@@ -255,5 +256,5 @@ def _read(path: Path) -> QueueEntry | None:
         return None
 
 
-def _folder(home: Path) -> Path:
+def _locate_queue(home: Path) -> Path:
     return home / "hooks" / "waiting"

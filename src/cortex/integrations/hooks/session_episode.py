@@ -1,4 +1,4 @@
-"""The parts of an episode for a session that a hook saves: its task, outcome, lessons and units."""
+"""The episode data of a session that a hook saves: its task, outcome, lessons and symbols."""
 
 import time
 from pathlib import Path
@@ -22,15 +22,15 @@ _ADDRESS_BYTES_MAX = 300
 def describe_episode(
     settings: Settings, host: str, folder: Path, log: SessionLog, summary: SessionSummary
 ) -> EpisodeData | None:
-    """None where the summary's text says all there is to say."""
+    """Return a session's episode data, or None if it would add nothing to the summary's text."""
     has_code = uses_code_memory(settings)
     is_tested = log.tests_passed is not None and bool(summary.files or log.commits or log.quiet_commits)
     if not (summary.lessons or (summary.files and has_code) or is_tested):
         return None
     units: list[str] = []
-    # The name of a unit may quote what is private.
+    # A symbol's name may quote private text.
     if has_code and summary.files and not log.private:
-        from cortex.integrations.hooks.code_questions import HookQuestions  # only where code memory is in use
+        from cortex.integrations.hooks.code_questions import HookQuestions  # only if code memory is in use
 
         questions = HookQuestions(settings, host, folder, time.monotonic() + TOUCHED_SECONDS, may_register=False)
         since = f"{next(iter(log.commits))}^" if log.commits else None
@@ -38,7 +38,7 @@ def describe_episode(
     subjects = read_commit_subjects(summary.content)
     outcome = _judge_outcome(log, has_commits=bool(subjects))
     return EpisodeData(
-        # Never a prompt: patterns quote the task, and prompts must stay out of searches.
+        # Never use a prompt as the task. Patterns quote the task, and prompts must stay out of searches.
         task=subjects or summary.answer or parse_session(summary.content).task,
         outcome=outcome,
         basis="assumed" if outcome == "unknown" else "tested",
@@ -48,12 +48,12 @@ def describe_episode(
 
 
 def uses_code_memory(settings: Settings) -> bool:
-    """Whether code memory is turned on and has been used."""
+    """Check whether code memory is enabled and has been used."""
     return settings.code_enabled != "off" and settings.code_folder.is_dir()
 
 
 def _judge_outcome(log: SessionLog, *, has_commits: bool) -> EpisodeOutcome:
-    """Only tests tell: a commit alone is no success, since a rollback is a commit too."""
+    """Judge the outcome by the tests. A commit alone is not a success, since a rollback is a commit too."""
     if not (log.files or has_commits):
         return "unknown"
     if log.tests_passed is False:

@@ -1,7 +1,7 @@
-"""What is kept of a session as one fact: which files were written, what was committed, what came of it.
+"""The summary of an agent session as one fact: the files written, the commits, and the outcome.
 
-No model makes it, so it says what was said, shortened. What was asked stands beside it, where no search looks: a
-session is found by what was done.
+No model writes it, so it consists of shortened quotes. Prompts go in `meta`, which is not indexed, so that a search
+finds a session by what was done.
 """
 
 from collections.abc import Iterable, Sequence
@@ -34,16 +34,16 @@ EPISODE_TURNS = 12
 LESSON_CHARS = 300
 TURN_LESSONS_MAX = 3
 SESSION_LESSONS_MAX = 12
-# A session that wrote nothing found something where a question of so many bytes has an answer of so many.
+# A session that wrote no files is saved only if a prompt and its answer have at least these sizes.
 FINDING_ASKED_BYTES = 12
 FINDING_BYTES = 40
-# Secrets from prompts that are also removed where they are repeated: how many, and from what length.
+# Secrets from prompts are also removed wherever they are repeated. These limit their number and minimum length.
 REPEATED_SECRETS_MAX = 100
 REPEATED_SECRET_CHARS_MIN = 6
 
 
 class SessionSummary(Struct, frozen=True):
-    """The text of the fact, the beginnings of what was asked, and what may be kept of files and the last answer.
+    """A session's fact text, its shortened prompts, and the storable parts of its file list and last answer.
 
     `at` is the time of the last turn in the text, if the transcript has times.
     """
@@ -57,7 +57,7 @@ class SessionSummary(Struct, frozen=True):
 
 
 class Lesson(Struct, frozen=True):
-    """A sentence that names a cause or something to know next time, and the time of its turn."""
+    """A sentence that states a cause or advice for next time, and the time of its turn."""
 
     text: str
     at: str | None
@@ -69,7 +69,7 @@ class _Outcome(Struct, frozen=True):
 
 
 class _Screen:
-    """Removes from a session's texts what must not be stored: secrets, private text, and the user's rules."""
+    """A filter that removes secrets, private text and the user's rules from a session's texts."""
 
     def __init__(self, log: SessionLog, forgotten: Sequence[str] = ()) -> None:
         self._forgotten = forgotten
@@ -83,49 +83,51 @@ class _Screen:
         self.rules = StatedRules(map(self.remove_secrets, log.prompts), log.notes)
 
     def remove_secrets(self, text: str) -> str:
-        """Remove the prompts' secrets: repeated without the word "password", one is no longer recognised."""
+        """Remove the prompts' secrets, which would not be detected if repeated without the word "password"."""
         if self._secrets:
-            # Whole credentials go first: with a part replaced, the rest would not be recognised.
+            # Remove complete credentials first. Once a part is replaced, the rest would not be detected.
             text = redact(text, credentials.find(text))
         for secret in self._secrets:
             text = text.replace(secret, f"[{self._kinds[secret]} removed]")
         return text
 
     def read_answer(self, answer: str) -> str:
-        """The prose of an answer that may be stored."""
+        """Return the prose of an answer that may be stored."""
         prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
         return remove_sentences(self.rules.remove_echoes(self.private.leave_out(prose)), self._forgotten)
 
     def list_commits(self, log: SessionLog) -> list[str]:
-        """The commits that may be stored, each with its digest if that is known."""
+        """Return the commits that may be stored, each with its hash if that is known."""
         commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
         return [
-            _short(f"{digest} {self.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
+            _shorten(f"{digest} {self.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
             for digest, subject in commits
             if not (self.private.are_in(subject) or self.rules.are_quoted_in(subject))
         ]
 
 
 def summarize(title: str, happened: SessionLog, folder: Path, forgotten: Sequence[str] = ()) -> SessionSummary | None:
-    """What is kept of a session of the host `title` in `folder`; None where nothing was written, committed or found.
+    """Summarize a session of the client `title`, or return None if nothing was written, committed or found.
 
-    What is private stays out, with every file, commit and sentence that may quote it. So do `forgotten` lessons.
+    Private text is left out, with every file, commit and sentence that may quote it. So are `forgotten` lessons.
     """
     screen = _Screen(happened, forgotten)
-    files = [path for path in (_near(path, folder) for path in happened.files) if not screen.private.are_in(path)]
+    files = [
+        path for path in (_make_relative(path, folder) for path in happened.files) if not screen.private.are_in(path)
+    ]
     commits = screen.list_commits(happened)
     has_changes = bool(files or commits)
     outcomes = _choose_outcomes(happened, screen, has_changes=has_changes)
     if not (has_changes or outcomes):
         return None
-    paths = [_short(path, EPISODE_PATH_CHARS) for path in files[-EPISODE_FILES:]]
+    paths = [_shorten(path, EPISODE_PATH_CHARS) for path in files[-EPISODE_FILES:]]
     results = [
-        *_list(COMMITS, commits[-EPISODE_COMMITS:], len(commits)),
+        *_format_list(COMMITS, commits[-EPISODE_COMMITS:], len(commits)),
         *_format_outcomes(outcomes, OUTCOME if has_changes else FOUND),
     ]
     for files_max in range(EPISODE_FILES, EPISODE_FILES_MIN - 1, -1):
-        lines = [f"Session in {title}", *_list(FILES, paths[-files_max:], len(files)), *results]
-        # Once more: where texts were cut and put together, a memory may see what it refuses.
+        lines = [f"Session in {title}", *_format_list(FILES, paths[-files_max:], len(files)), *results]
+        # Filter again, since cutting and joining may produce text that the memory rejects as sensitive.
         content = remove_sensitive("\n".join(lines))
         if token_count.count(content) <= EPISODE_TOKENS:
             break
@@ -133,16 +135,16 @@ def summarize(title: str, happened: SessionLog, folder: Path, forgotten: Sequenc
     prompts = (screen.rules.remove_from(screen.remove_secrets(prompt)) for prompt in happened.prompts)
     return SessionSummary(
         content,
-        _asked(list(filter(None, prompts))),
+        _choose_prompts(list(filter(None, prompts))),
         files,
-        _short(answer, EPISODE_PROMPT_CHARS),
-        [_short(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
+        _shorten(answer, EPISODE_PROMPT_CHARS),
+        [_shorten(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
         outcomes[-1].turn.at if outcomes else happened.read_time(),
     )
 
 
 def collect_lessons(log: SessionLog) -> list[Lesson]:
-    """The first lessons of a session, from all of its turns, each once."""
+    """Return the first lessons from all turns of a session, without duplicates."""
     turns = [turn for turn in log.turns if turn.explanations]
     if not turns:
         return []
@@ -150,8 +152,8 @@ def collect_lessons(log: SessionLog) -> list[Lesson]:
     lessons: dict[str, Lesson] = {}
     for turn in turns:
         sentences = (one for text in turn.explanations for one in find_lessons(screen.read_answer(text)))
-        # The last ones of a turn were written with the most knowledge.
-        for text in [_short(one, LESSON_CHARS) for one in dict.fromkeys(sentences)][-TURN_LESSONS_MAX:]:
+        # Prefer a turn's last lessons, which were written with the most knowledge.
+        for text in [_shorten(one, LESSON_CHARS) for one in dict.fromkeys(sentences)][-TURN_LESSONS_MAX:]:
             lessons.setdefault(text, Lesson(text, turn.at))
         if len(lessons) >= SESSION_LESSONS_MAX:
             break
@@ -159,55 +161,55 @@ def collect_lessons(log: SessionLog) -> list[Lesson]:
 
 
 def _choose_outcomes(log: SessionLog, screen: _Screen, *, has_changes: bool) -> list[_Outcome]:
-    """The answers of the turns that committed, wrote or found something, in their order."""
+    """Return the answers of the turns that committed, wrote or found something, in order."""
     answered = [turn for turn in log.turns if turn.answer]
     turns = [turn for turn in answered if (has_changes and (turn.committed or turn.wrote)) or _has_found(log, turn)]
     if has_changes and not turns:
         turns = answered[-1:]
-    # If not all fit: the last turn, then those that committed, then those that explain a cause, then the earliest.
+    # If not all fit, prefer the last turn, then those that committed, those that explain a cause, and the earliest.
     ranks = [(turn is not turns[-1], not turn.committed, not turn.explanations) for turn in turns]
     ranked = sorted(enumerate(turns), key=lambda one: ranks[one[0]])
-    chosen: dict[str, tuple[int, SessionTurn]] = {}
-    for place, turn in ranked:
+    by_prose: dict[str, tuple[int, SessionTurn]] = {}
+    for position, turn in ranked:
         if prose := screen.read_answer(turn.answer):
-            chosen.setdefault(prose, (place, turn))
-        if len(chosen) == EPISODE_TURNS:
+            by_prose.setdefault(prose, (position, turn))
+        if len(by_prose) == EPISODE_TURNS:
             break
-    return [_Outcome(turn, prose) for prose, (_, turn) in sorted(chosen.items(), key=lambda one: one[1][0])]
+    return [_Outcome(turn, prose) for prose, (_, turn) in sorted(by_prose.items(), key=lambda one: one[1][0])]
 
 
 def _has_found(log: SessionLog, turn: SessionTurn) -> bool:
-    """Whether a turn answers a question for which the model looked at something, then or in another turn."""
+    """Check whether a turn answers a question that the model investigated, in this turn or another."""
     looked = turn.looked or not log.known or (log.looked and ("?" in turn.prompt or bool(turn.explanations)))
-    # "Go on" continues an earlier question.
+    # Use the longest prompt, since a short one such as "Go on" continues an earlier question.
     asked = max(log.prompts, key=len, default="") if turn.looked else turn.prompt
     asked_bytes, answer_bytes = (len(text.encode(errors="replace")) for text in (asked, turn.answer))
     return looked and asked_bytes >= FINDING_ASKED_BYTES and answer_bytes >= FINDING_BYTES
 
 
 def _format_outcomes(outcomes: list[_Outcome], name: str) -> list[str]:
-    """A line for each turn. They share the room evenly, and a short one leaves the rest of its share to the others."""
+    """Format one line per turn. The turns share the space evenly, and short ones leave more for the others."""
     texts, chars = {}, max(EPISODE_ANSWER_CHARS, EPISODE_TURN_CHARS * len(outcomes))
     for done, prose in enumerate(sorted((one.prose for one in outcomes), key=len)):
-        texts[prose] = _short(prose, chars // (len(outcomes) - done))
+        texts[prose] = _shorten(prose, chars // (len(outcomes) - done))
         chars -= len(texts[prose])
     return [f"{name}: “{texts[one.prose]}”" for one in outcomes]
 
 
-def _asked(prompts: list[str]) -> list[str]:
-    """The first prompt says what a session was about, the last ones how it went on."""
-    chosen = prompts if len(prompts) <= EPISODE_PROMPTS else [prompts[0], *prompts[1 - EPISODE_PROMPTS :]]
-    return [_short(prompt, EPISODE_PROMPT_CHARS) for prompt in chosen]
+def _choose_prompts(prompts: list[str]) -> list[str]:
+    """Return the first prompt, which gives the session's topic, and the last few, all shortened."""
+    selected = prompts if len(prompts) <= EPISODE_PROMPTS else [prompts[0], *prompts[1 - EPISODE_PROMPTS :]]
+    return [_shorten(prompt, EPISODE_PROMPT_CHARS) for prompt in selected]
 
 
-def _list(name: str, last: list[str], count: int) -> Iterable[str]:
-    """The last of `count` entries in one line, and how many there are besides."""
+def _format_list(name: str, last: list[str], count: int) -> Iterable[str]:
+    """Yield one line with the `last` of `count` entries and the number of the others."""
     if last:
         yield f"{name}: {', '.join(last)}{f' and {count - len(last)} more' * (count > len(last))}"
 
 
-def _near(path: str, folder: Path) -> str:
-    """A path as it is called in the session's folder."""
+def _make_relative(path: str, folder: Path) -> str:
+    """Return a path relative to the session's folder, or unchanged if it is outside."""
     try:
         return Path(path).relative_to(folder).as_posix()
     except ValueError:
@@ -215,19 +217,19 @@ def _near(path: str, folder: Path) -> str:
 
 
 def remove_sensitive(text: str) -> str:
-    """A text without credentials and personal data: nobody asked for those to be kept."""
+    """Remove credentials and personal data, which the user never asked to store."""
     text = redact(text, credentials.find(text))
     return redact(text, personal.find(text))
 
 
-def _short(text: str, most: int) -> str:
-    """A text in one line, without sensitive data. A long one is cut after a word.
+def _shorten(text: str, max_chars: int) -> str:
+    """Return a text on one line and without sensitive data. A long text is cut after a word.
 
-    Credentials are known by their whole form alone, so they go before anything is cut; and again after each step, which
-    may produce such a form.
+    Only complete credentials are detected, so they are removed before cutting. They are removed again after each step,
+    since it may produce text that looks like one.
     """
     flat = remove_sensitive(" ".join(remove_sensitive(text).split()))
-    if len(flat) <= most:
+    if len(flat) <= max_chars:
         return flat
-    cut = flat[: most - 1]
+    cut = flat[: max_chars - 1]
     return remove_sensitive((cut.rpartition(" ")[0] or cut) + "…")

@@ -1,6 +1,6 @@
-"""What happened in a session, read from the file in which its host keeps it. No host promises a form of it.
+"""Parsing of a client's session transcript. No client documents or guarantees its format.
 
-Each line is a JSON object. What is not understood is passed over: then less is known of the session.
+Each line is a JSON object. Anything unrecognized is skipped, which only makes the result less complete.
 """
 
 import re
@@ -20,14 +20,14 @@ from cortex.importers.transcripts.private_text import split_private, strip_clien
 from cortex.integrations.hooks.edits import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
 from cortex.integrations.hooks.events import text_of
 
-# What is read of a transcript, which may have 100 MB: its beginning and its end, and the beginning of a text in it.
+# A transcript may have 100 MB, so only its beginning and end are read, and only the start of each text.
 HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20
 HOOK_TRANSCRIPT_HEAD_BYTES = 256 << 10
 HOOK_TEXT_CHARS = 16 << 10
 
-# What git says of a commit: branch, digest and the first line of its message. Files and hooks of a repository can say
-# that too, so it counts only behind a command that commits: where that gives this message, or else where it shows
-# nothing but what git says, which says this last.
+# Git's summary of a commit: branch, hash and subject. A repository's files and hooks can print such a line too. So it
+# counts only in the output of a command that commits, and only if that command contains the subject, or if it runs
+# nothing but git and the line comes last.
 _COMMIT = re.compile(r"^\[[^\]\n]{1,200} ([0-9a-f]{7,40})\] (.{1,500})$", re.MULTILINE)
 _COMMITTING = re.compile("commit|cherry-pick|revert")
 _ONLY_COMMITTING = re.compile(
@@ -40,9 +40,9 @@ _QUIET_COMMIT = re.compile(
     r""" (["'])(?:\$\(cat <<'?\w+'?\n)?((?:(?!\1).){1,500})"""
 )
 
-_MARKED = re.compile(rb"(?:<|\\u003c)[\s/]*private", re.IGNORECASE)
-# Which tools tell nothing of what a session did: ours, but for those that store, and the search for tools.
-_OUR_READING = re.compile(r"cortex(?!.*(?:store|revise))|tool_?search", re.IGNORECASE)
+_PRIVATE_TAG = re.compile(rb"(?:<|\\u003c)[\s/]*private", re.IGNORECASE)
+# Tools that do not count as work on the project: tool search, and Cortex's tools except store and revise.
+_IGNORED_TOOLS = re.compile(r"cortex(?!.*(?:store|revise))|tool_?search", re.IGNORECASE)
 # A note in the default memory folder of Claude Code or Codex.
 _MEMORY_FILE = re.compile(r"/projects/(?:[A-Za-z]-)?-[^/]*/memory/|/\.codex/memories(?:_v2)?/")
 
@@ -51,7 +51,7 @@ _Line: TypeAlias = Mapping[str, Any]
 
 @dataclass
 class SessionTurn:
-    """A prompt and what followed. `answer` is the last message, `explanations` are all those that hold a lesson.
+    """A prompt and what followed it. `answer` is the last message, and `explanations` are those with a lesson.
 
     `at` is the time of the answer, if the transcript has times.
     """
@@ -67,10 +67,10 @@ class SessionTurn:
 
 @dataclass
 class SessionLog:
-    """What was asked, which files were written, what was committed (digest and message), what was answered.
+    """A session's prompts, written files, commits (hash and subject) and answers.
 
-    `private` are the parts of prompts that are not to be kept. `known` says whether a transcript told of
-    them, `looked` whether tools were used in it. `notes` are what the model wrote to its client's own memory.
+    `private` are the parts of prompts that must not be stored. `known` is true if the prompts came from a transcript,
+    and `looked` if tools were used. `notes` are the texts that the model wrote to its client's own memory.
     """
 
     prompts: list[str] = field(default_factory=list)
@@ -82,19 +82,19 @@ class SessionLog:
     turns: list[SessionTurn] = field(default_factory=lambda: [SessionTurn()])
     known: bool = False
     looked: bool = False
-    # The result of the last run of tests, unless a file was written since.
+    # The result of the last test run, or None if a file was written since.
     tests_passed: bool | None = None
-    # The commands that commit, by the calls of tools. Where a host gives these no ids, the last one stands for all.
+    # The committing command of each tool call, by call id. If a client has no call ids, only the last is kept.
     committing: dict[str, str] = field(default_factory=dict)
-    # By call: the file that it was the first to write, if it succeeds.
+    # By call id: the file that the call is the first to write, if it succeeds.
     _writing: dict[str, str] = field(default_factory=dict)
-    # By call: whether it runs tests.
+    # By call id: whether the call runs tests.
     _testing: dict[str, bool] = field(default_factory=dict)
     # The time of the last line that had one.
     _timestamp: str = ""
 
     def asked(self, text: str) -> None:
-        """Take in what a person wrote, without what the host added and what is private."""
+        """Record a prompt, without the client's additions and private text."""
         text, private = split_private(text)
         if private.strip():
             self.private.append(private)
@@ -103,13 +103,12 @@ class SessionLog:
             return
         if plain and plain not in self.prompts[-1:]:
             self.prompts.append(plain)
-        # A slash command and a second "go on" begin a turn too.
+        # A slash command or a repeated "go on" also begins a turn.
         if self.turns[-1].answer:
             self.turns.append(SessionTurn())
         self.turns[-1].prompt = max(self.turns[-1].prompt, plain, key=len)
 
     def answered(self, text: str) -> None:
-        """Take in what the model said."""
         turn, answer = self.turns[-1], text.strip()[:HOOK_TEXT_CHARS]
         if answer and answer != turn.answer:
             turn.answer, turn.at = answer, self.read_time()
@@ -117,46 +116,45 @@ class SessionLog:
                 turn.explanations.append(answer)
 
     def note_time(self, timestamp: str) -> None:
-        """Take in the time of a line."""
         self._timestamp = timestamp or self._timestamp
 
     def read_time(self) -> str | None:
-        """The time of the last line that had one, and never a time in the future."""
+        """Return the time of the last line that had one, but never a future time."""
         try:
             return min(times.canonical(self._timestamp), times.now())
         except Invalid:
             return None
 
-    def called(self, call: str, tool: str, given: Any) -> None:
-        """Take in a call of a tool: some write files, some commit."""
-        if not isinstance(given, Mapping):
-            given = {"": given}
-        if _MEMORY_FILE.search(text_of(given, *PATH_ARGUMENTS).replace("\\", "/")):
-            self.notes.append(text_of(given, "content", "new_string")[:HOOK_TEXT_CHARS])
-            return  # private, and no work on the project
-        if not _OUR_READING.search(tool):
+    def called(self, call: str, tool: str, arguments: Any) -> None:
+        """Record a tool call, with the files that it writes and whether it commits or runs tests."""
+        if not isinstance(arguments, Mapping):
+            arguments = {"": arguments}
+        if _MEMORY_FILE.search(text_of(arguments, *PATH_ARGUMENTS).replace("\\", "/")):
+            self.notes.append(text_of(arguments, "content", "new_string")[:HOOK_TEXT_CHARS])
+            return  # a private note, not work on the project
+        if not _IGNORED_TOOLS.search(tool):
             self.looked = self.turns[-1].looked = True
-        if WRITING_TOOL.search(tool) and (path := text_of(given, *PATH_ARGUMENTS)):
+        if WRITING_TOOL.search(tool) and (path := text_of(arguments, *PATH_ARGUMENTS)):
             if path not in self.files:
                 self._writing[call] = path
-            else:  # this call may succeed where the first one fails
+            else:  # this call may succeed even if the first one fails
                 self._writing = {other: name for other, name in self._writing.items() if name != path}
             self.add_files([path])
-        for text in given.values():
+        for text in arguments.values():
             if isinstance(text, str):
                 self.add_files(PATCHED_FILE.findall(text))
-        command = text_of(given, "command")
+        command = text_of(arguments, "command")
         self.committing[call] = command if "git" in command and _COMMITTING.search(command) else ""
         self._testing[call] = runs_tests(command[:HOOK_TEXT_CHARS])
 
     def add_files(self, paths: Iterable[str]) -> None:
-        """Take in written files, about which earlier tests say nothing."""
+        """Record written files, which invalidate earlier test results."""
         for path in paths:
             self.files[path] = self.tests_passed = None
             self.turns[-1].wrote = True
 
     def finish_call(self, call: str, *, failed: bool) -> None:
-        """A write that was refused wrote nothing. Of a quiet commit git prints nothing: its command has the message."""
+        """Record the end of a call. A failed write is dropped, and a quiet commit's subject comes from its command."""
         path = self._writing.pop(call, "")
         if failed:
             self.files.pop(path, None)
@@ -165,9 +163,9 @@ class SessionLog:
             self.turns[-1].committed = True
 
     def returned(self, call: str, content: object) -> None:
-        """Take in what a call gave back: texts, however deep they lie in it."""
+        """Record the commits and test results in a call's output, searching nested values."""
         if isinstance(content, str):
-            if (command := self.committing.get(call)) and (commits := _committed(command, content)):
+            if (command := self.committing.get(call)) and (commits := _find_commits(command, content)):
                 self.commits |= commits
                 self.turns[-1].committed = True
             if self._testing.get(call) and (passed := read_test_result(content)) is not None:
@@ -177,67 +175,67 @@ class SessionLog:
                 self.returned(call, part)
 
 
-def _committed(command: str, output: str) -> dict[str, str]:
-    """What a command committed: digests and messages."""
-    told = _COMMIT.findall(output)
-    given = _messages(command)
-    written = {digest: message for digest, message in told if message.replace("\\", "").strip() in given}
-    others = [one for one in told if one[0] not in written] if _ONLY_COMMITTING.match(command) else []
-    more = max(0, _count(command) - len(written))
+def _find_commits(command: str, output: str) -> dict[str, str]:
+    """Return the subjects of a command's commits, by hash."""
+    reported = _COMMIT.findall(output)
+    messages = _list_possible_messages(command)
+    written = {digest: message for digest, message in reported if message.replace("\\", "").strip() in messages}
+    others = [one for one in reported if one[0] not in written] if _ONLY_COMMITTING.match(command) else []
+    more = max(0, _count_commits(command) - len(written))
     return written | dict(others[-more:] if more else ())
 
 
-def _count(command: str) -> int:
-    """How many commits a command makes: one each, or one for each that it names."""
-    made = 0
+def _count_commits(command: str) -> int:
+    """Count a command's commits: one per `git commit`, and one per argument of cherry-pick or revert."""
+    count = 0
     for kind, rest in _COMMITS.findall(command):
-        made += 1 if kind == "commit" else sum(not word.startswith("-") for word in rest.split())
-    return made
+        count += 1 if kind == "commit" else sum(not word.startswith("-") for word in rest.split())
+    return count
 
 
-def _messages(command: str) -> set[str]:
-    """What may be a whole message in a command that commits: each text in quotation marks, each line, each word."""
-    begins = _COMMITTING.search(command)
-    # As in `-m "Say \"no\""` and `-m 'It'\''s done'`.
-    behind = command[begins.end() if begins else 0 :].replace("'\\''", "\0").replace('\\"', "\1").replace("\\", "")
-    parts = {part for sign in ("'", '"', "\n", " ") for part in behind.split(sign)}
+def _list_possible_messages(command: str) -> set[str]:
+    """Return everything in a command that could be a commit message: each quoted text, line and word."""
+    keyword = _COMMITTING.search(command)
+    # Protect escaped quotes, as in `-m "Say \"no\""` and `-m 'It'\''s done'`.
+    arguments = command[keyword.end() if keyword else 0 :].replace("'\\''", "\0").replace('\\"', "\1").replace("\\", "")
+    parts = {part for sign in ("'", '"', "\n", " ") for part in arguments.split(sign)}
     return {part.replace("\0", "'").replace("\1", '"').strip() for part in parts}
 
 
 def read(path: Path) -> SessionLog:
-    """What happened by a transcript; nothing where there is none. Raises OSError where it cannot be read."""
+    """Parse a transcript. A missing one gives an empty log, and an unreadable one raises OSError."""
     happened = SessionLog()
     if not path.is_file():
-        return happened  # hosts name one for sessions that they do not keep, too
-    for line in _lines(path):
-        # A line may be cut short, since the host is writing it, and nested deeper than anybody means it to be.
+        return happened  # clients also name transcripts for sessions that they do not save
+    for line in _read_lines(path):
+        # A line may be truncated because the client is still writing it, or be nested too deeply.
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            told = msgspec.json.decode(line)
-            if isinstance(told, Mapping):
-                _take(told, happened)
+            entry = msgspec.json.decode(line)
+            if isinstance(entry, Mapping):
+                _parse_line(entry, happened)
     happened.known = bool(happened.prompts or happened.private)
     return happened
 
 
-def _lines(path: Path) -> Iterator[bytes]:
-    """The lines of a file; of a very long one those at its beginning and at its end, and what is private between."""
+def _read_lines(path: Path) -> Iterator[bytes]:
+    """Yield a file's lines. From the middle of a very long file, yield only those with private text."""
     with path.open("rb") as file:
         left_out = path.stat().st_size - HOOK_TRANSCRIPT_BYTES_MAX
         if left_out > 0:
             yield from file.read(HOOK_TRANSCRIPT_HEAD_BYTES).split(b"\n")[:-1]
             while file.tell() < left_out + HOOK_TRANSCRIPT_HEAD_BYTES and (line := file.readline()):
-                if _MARKED.search(line):
-                    yield line  # what is private there may be quoted at the end
+                if _PRIVATE_TAG.search(line):
+                    yield line  # this private text may be quoted near the end
         yield from file.read(HOOK_TRANSCRIPT_BYTES_MAX).split(b"\n")
 
 
-def _take(line: _Line, happened: SessionLog) -> None:
+def _parse_line(line: _Line, happened: SessionLog) -> None:
     happened.note_time(text_of(line, "timestamp"))
     message = find_message(line)
     if message is not None and not (message.aside or message.raw):
-        _spoken(message.role, message.content, happened)
+        _parse_message(message.role, message.content, happened)
     if isinstance(payload := line.get("payload"), Mapping):
-        _codex(payload, happened)
+        _parse_codex_payload(payload, happened)
     elif line.get("type") == "gemini":
         for call in list_objects(line.get("toolCalls")):
             happened.called(text_of(call, "id"), text_of(call, "name"), call.get("args"))
@@ -246,10 +244,10 @@ def _take(line: _Line, happened: SessionLog) -> None:
                 happened.finish_call(text_of(call, "id"), failed=True)
 
 
-def _spoken(who: object, content: object, happened: SessionLog) -> None:
-    say = happened.asked if who == "user" else happened.answered
+def _parse_message(role: object, content: object, happened: SessionLog) -> None:
+    add_text = happened.asked if role == "user" else happened.answered
     if isinstance(content, str):
-        say(content)
+        add_text(content)
     for part in list_objects(content):
         if part.get("type") == "tool_use":
             happened.called(text_of(part, "id"), text_of(part, "name"), part.get("input"))
@@ -257,10 +255,10 @@ def _spoken(who: object, content: object, happened: SessionLog) -> None:
             happened.returned(text_of(part, "tool_use_id"), part.get("content"))
             happened.finish_call(text_of(part, "tool_use_id"), failed=part.get("is_error") is True)
         elif text := text_of(part, "text"):
-            say(text)
+            add_text(text)
 
 
-def _codex(payload: _Line, happened: SessionLog) -> None:
+def _parse_codex_payload(payload: _Line, happened: SessionLog) -> None:
     item = payload.get("item")
     if payload.get("type") == "item_completed" and isinstance(item, Mapping):
         if item.get("type") == "FileChange" and isinstance(item.get("changes"), Mapping):
@@ -269,7 +267,7 @@ def _codex(payload: _Line, happened: SessionLog) -> None:
             happened.called("", "", {"command": str(item.get("command"))})
             happened.returned("", item.get("aggregated_output"))
     elif payload.get("type") in ("function_call", "custom_tool_call"):
-        given = payload.get("input") or payload.get("arguments")
-        if isinstance(given, str) and given.startswith("{"):
-            given = msgspec.json.decode(given)
-        happened.called("", text_of(payload, "name"), given)
+        arguments = payload.get("input") or payload.get("arguments")
+        if isinstance(arguments, str) and arguments.startswith("{"):
+            arguments = msgspec.json.decode(arguments)
+        happened.called("", text_of(payload, "name"), arguments)

@@ -1,1 +1,1 @@
-"""How a background process is started, found, authenticated and stopped: the code worker and the resident process."""
+"""Starting, finding, authenticating and stopping background processes: the code worker and the resident process."""

@@ -40,20 +40,20 @@ def listen(files: DaemonFiles) -> Iterator[Listener]:
 
 
 def is_reachable(files: DaemonFiles, listener: Listener) -> bool:
-    """Whether clients still find this listener: its folder, or its socket among temporary files, may be deleted."""
+    """Check whether clients can still find this listener. Its folder or its temporary socket may be deleted."""
     address = str(listener.address)
     return read_address(files.address) == address and (sys.platform == "win32" or Path(address).exists())
 
 
 def is_own_peer(connection: Connection) -> bool:
-    """Whether a process of this user has connected. Where the system does not tell, the permissions have decided."""
+    """Check whether the peer runs as this user. Systems that cannot report it rely on the socket's permissions."""
     if sys.platform not in _PEER_OPTIONS:
         return True
     level, option, size = _PEER_OPTIONS[sys.platform]
     try:
         with socket.fromfd(connection.fileno(), socket.AF_UNIX, socket.SOCK_STREAM) as peer:
             credentials = peer.getsockopt(level, option, size)
-    except OSError:  # it has left
+    except OSError:  # the peer has disconnected
         return False
     return int.from_bytes(credentials[4:8], sys.byteorder) == os.geteuid()
 
@@ -61,13 +61,13 @@ def is_own_peer(connection: Connection) -> bool:
 def _bind(folder: Path) -> Listener:
     if sys.platform == "win32":
         return Listener(rf"\\.\pipe\{_TEMPORARY_PREFIX}{os.urandom(16).hex()}", backlog=BACKLOG)
-    # The path of a socket has about 100 bytes at most, and some file systems hold none.
+    # A socket path is limited to about 100 bytes, and some file systems do not support sockets.
     with suppress(OSError):
         folder.chmod(0o700)
         return Listener(str(folder / f"{os.urandom(4).hex()}.socket"), backlog=BACKLOG)
     with suppress(OSError):
         return _bind_temporary(None)
-    # TMPDIR is too long as well. The folder that is made here is private.
+    # TMPDIR is too long as well. /tmp is safe to use, because `_bind_temporary` creates a private folder in it.
     return _bind_temporary("/tmp")  # noqa: S108  # nosec B108
 
 

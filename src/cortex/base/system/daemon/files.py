@@ -1,4 +1,4 @@
-"""The files by which a background process is found, and started only once."""
+"""The address and lock files that let clients find a background process and start it only once."""
 
 import os
 from collections.abc import Iterator
@@ -10,28 +10,28 @@ from cortex.base.system import file_lock, private_files
 
 
 class DaemonFiles:
-    """The files of the process that serves `place`. Each installation of Cortex has its own, so two do not compete."""
+    """The files of the process that serves `place`. Each Cortex installation has its own, so two never compete."""
 
     def __init__(self, folder: Path, place: str, installation: str, *, title: str, log_name: str) -> None:
         self.folder = folder
-        # What messages call the process.
+        # The process's name in messages.
         self.title = title
         self._place = place
         stem = channel.name_files(str(folder), place, installation)
-        # Names the socket or pipe while the process listens.
+        # Contains the address of the socket or pipe while the process listens.
         self.address = Path(f"{stem}.address")
-        # Held by the process while it runs, and by the client that is starting it.
+        # The process holds the first lock while it runs. A client holds the second while it starts the process.
         self.listening_lock = Path(f"{stem}.listening")
         self.starting_lock = Path(f"{stem}.starting")
         self.log = folder / log_name
 
     def list_addresses(self) -> list[Path]:
-        """The address files of all installations."""
+        """Return the address files of all installations."""
         return sorted(self.folder.glob(f"{channel.abbreviate(self._place)}-*.address"))
 
     @contextmanager
     def open_file(self, path: Path) -> Iterator[int]:
-        """A handle that appends to one of the files, which is created if need be. Raises OSError, Unavailable."""
+        """Open one of the files for appending, creating it if needed. Raises OSError or Unavailable."""
         private_files.make_folder(self.folder)
         handle = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         try:
@@ -40,7 +40,7 @@ class DaemonFiles:
             os.close(handle)
 
     def is_running(self) -> bool:
-        """Whether a process holds the listening lock. Raises OSError."""
+        """Check whether a process holds the listening lock. Raises OSError."""
         try:
             with self.listening_lock.open("r+b") as lock, file_lock.try_lock(lock.fileno()) as is_free:
                 return not is_free

@@ -1,4 +1,4 @@
-"""The two messages that every background process knows, as MessagePack.
+"""The two MessagePack messages that every background process supports.
 
 They never change, so that any version can stop any other.
 """
@@ -8,11 +8,11 @@ from msgspec import Struct
 
 
 class Greeting(Struct, frozen=True):
-    """The process has taken the connection, and will not end for idleness while it is open."""
+    """The first message on a connection. The process does not exit as idle while that connection is open."""
 
     pid: int
     build: int
 
 
-# Ends the process. The connection closes when the process is gone.
+# Stops the process. The connection closes once the process has exited.
 STOP_ORDER = msgspec.msgpack.encode({"type": "stop"})

@@ -22,16 +22,16 @@ if TYPE_CHECKING:
     from cortex.base.channel import Channel
 
 ANSWER_SECONDS = 60
-# A process that is to be stopped and has not greeted by then hangs.
+# When stopping a process, assume that it hangs if it sends no greeting within this time.
 GREETING_SECONDS = 15
 POLL_SECONDS = 0.02
 
-# Called during every wait; ends it by raising.
+# Called repeatedly during a wait. It raises to end the wait.
 WaitCheck = Callable[[], None]
 
 
 def await_greeting(address_file: Path, check: WaitCheck) -> "tuple[Channel, Greeting] | None":
-    """Connect and wait for the greeting; None if no process takes the connection. Raises OSError."""
+    """Connect and wait for the greeting. Return None if no process accepts the connection. Raises OSError."""
     if (connection := channel.connect(address_file)) is None:
         return None
     with ExitStack() as unless_greeted:
@@ -44,7 +44,7 @@ def await_greeting(address_file: Path, check: WaitCheck) -> "tuple[Channel, Gree
 
 
 def receive(connection: "Channel", check: WaitCheck) -> bytes | None:
-    """Wait for the next message; None if the process is gone."""
+    """Wait for the next message. Return None if the process has exited."""
     try:
         while not connection.poll(POLL_SECONDS):
             check()
@@ -54,14 +54,14 @@ def receive(connection: "Channel", check: WaitCheck) -> bytes | None:
 
 
 def stop_process(connection: "Channel", check: WaitCheck) -> None:
-    """End the process that has greeted on a connection, and wait until it is gone."""
-    with closing(connection), suppress(OSError):  # it is gone already
+    """Stop the process at the other end of a connection, and wait until it has exited."""
+    with closing(connection), suppress(OSError):  # the process has already exited
         connection.send_bytes(STOP_ORDER)
         receive(connection, check)
 
 
 def stop_processes(files: DaemonFiles, seconds: float = ANSWER_SECONDS) -> list[int]:
-    """End the processes of all installations, and wait for that. Returns their ids. Raises OSError, TimedOut."""
+    """Stop the processes of all installations, wait for them, and return their pids. Raises OSError or TimedOut."""
     stopped = []
     for address_file in files.list_addresses():
         check = limit_wait(files, seconds=min(seconds, GREETING_SECONDS))
@@ -75,21 +75,21 @@ def stop_processes(files: DaemonFiles, seconds: float = ANSWER_SECONDS) -> list[
 def limit_wait(
     files: DaemonFiles, check_cancelled: WaitCheck = lambda: None, seconds: float = ANSWER_SECONDS
 ) -> WaitCheck:
-    """A check that raises TimedOut from `seconds` on."""
+    """Return a check that raises TimedOut after `seconds`."""
     deadline = time.monotonic() + seconds
 
     def check() -> None:
         check_cancelled()
         if time.monotonic() > deadline:
             raise TimedOut(
-                f"{files.title} did not answer within {seconds:g} s", f"end it: {files.log} has its process id"
+                f"{files.title} did not respond within {seconds:g} s", f"kill it; its process id is in {files.log}"
             )
 
     return check
 
 
 def spawn_detached(files: DaemonFiles, command: Sequence[str], *, piped: bool = False) -> "Popen[bytes]":
-    """Start a process that has nothing of this one: no terminal, process group or working directory.
+    """Start a process that does not share this one's terminal, process group or working directory.
 
     Its standard input is a pipe if `piped`, and otherwise empty.
     """
@@ -106,12 +106,13 @@ def spawn_detached(files: DaemonFiles, command: Sequence[str], *, piped: bool = 
 
 
 def _make_environment() -> dict[str, str]:
-    """The environment without what belongs to this caller or its repository: the process serves others too."""
-    from cortex.base.system.git_program import list_program_folders, read_neutral_environment  # only for a start
+    """Return the environment without this caller's and repository's variables, since the process serves others."""
+    # needed only to start a process
+    from cortex.base.system.git_program import list_program_folders, read_neutral_environment
 
     environ = {name: value for name, value in read_neutral_environment().items() if not name.startswith("CORTEX_")}
     environ["PATH"] = os.pathsep.join(list_program_folders())
-    # Of the module path only installed packages stay, and Cortex itself: a project's sources are often on it.
+    # Keep only installed packages and Cortex itself on the module path, which often includes a project's sources.
     folders, own = [Path(folder).resolve() for folder in sys.path if folder], Path(channel.PACKAGE).parent
     if "PYTHONPATH" in environ:
         installed = [folder for folder in folders if folder == own or folder.name == "site-packages"]

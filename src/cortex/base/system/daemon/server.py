@@ -1,4 +1,4 @@
-"""A background process's main loop: it takes connections, and ends when it is idle, unreachable or told to."""
+"""The main loop of a background process. It accepts connections until it is idle, unreachable or stopped."""
 
 import logging
 import os
@@ -19,9 +19,9 @@ from cortex.base.system.daemon.handshake import STOP_ORDER, Greeting
 
 LOG_BYTES_MAX = 1 << 20
 CHECK_SECONDS = 0.5
-# How long a connection waits for its order.
+# The time that a client has to send its first message.
 ORDER_SECONDS = 60
-# How long an ending process waits for its last answers to go out.
+# The time that an exiting process waits for its last responses to be sent.
 CLOSE_SECONDS = 1
 _LOCK_SECONDS = 2
 
@@ -30,10 +30,11 @@ logger = logging.getLogger("cortex.daemon")
 
 @contextmanager
 def run_alone(files: DaemonFiles) -> Iterator[None]:
-    """Set this process up and hold its lock. SIGTERM ends the block. Raises Unavailable if another one runs."""
+    """Set up this process and hold its lock. SIGTERM ends the block. Raises Unavailable if another one runs."""
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s process %(process)d: %(message)s")
     logger.setLevel(logging.INFO)
-    machine.save_memory(small=True)  # each request has a new thread, which should reuse what the last one freed
+    # Each request has a new thread, which should reuse the memory that the last one freed.
+    machine.save_memory(small=True)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with (
         suppress(KeyboardInterrupt),
@@ -45,7 +46,7 @@ def run_alone(files: DaemonFiles) -> Iterator[None]:
 
 
 class DaemonServer:
-    """Serves each connection in a thread of its own, so that a client that stops reading holds up nobody."""
+    """A server with one thread per connection, so that a client that stops reading blocks no others."""
 
     def __init__(self, files: DaemonFiles, *, idle_seconds: float, build: int = 0) -> None:
         self.idle_seconds = idle_seconds
@@ -54,23 +55,23 @@ class DaemonServer:
         self.files = files
         self._greeting = msgspec.msgpack.encode(Greeting(os.getpid(), build))
         self._changed = threading.Condition()
-        # Left open until the process ends, which is how their clients learn of it.
+        # These stay open until the process exits, which is how the clients that asked it to stop detect the exit.
         self._stoppers: list[Connection] = []
         self._used_at = time.monotonic()
 
     def follow_order(self, connection: Connection, order: bytes) -> bool:
-        """Answer the first message of a connection. Returns whether that counts as a use of the process."""
-        raise NotImplementedError  # each kind of process has its own orders
+        """Handle the first message of a connection. Return True if that should reset the idle timer."""
+        raise NotImplementedError  # each kind of process has its own messages
 
     def is_needed(self) -> bool:
-        """Whether the process has to stay although it is idle."""
+        """Check whether the process must keep running although it is idle."""
         return False
 
     def rest(self, idle_seconds: float) -> None:
-        """Do housekeeping. It is called twice a second while there is no connection; by default there is none."""
+        """Do housekeeping, by default none. This is called twice a second while no client is connected."""
 
     def serve(self, listener: Listener) -> None:
-        """Return when it is time to end."""
+        """Serve connections until the process should exit."""
         threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
         while not self.stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self.files, listener):
             with self._changed:
@@ -84,7 +85,7 @@ class DaemonServer:
                 logger.info("emptied the log")
 
     def close(self) -> None:
-        """Take no more connections, and let the last answers go out."""
+        """Stop accepting connections, and wait for the last responses to be sent."""
         self.stopping.set()
         with self._changed:
             self._changed.wait_for(lambda: not self.connections, CLOSE_SECONDS)
@@ -94,12 +95,12 @@ class DaemonServer:
             try:
                 connection = listener.accept()
             except OSError as error:
-                logger.warning("a connection was not accepted: %s", error)
+                logger.warning("cannot accept a connection: %s", error)
                 time.sleep(CHECK_SECONDS)
                 continue
             with self._changed:
                 if self.stopping.is_set() or not endpoint.is_own_peer(connection):
-                    connection.close()  # a client that is not greeted starts a new process, or does without
+                    connection.close()  # A client that gets no greeting starts a new process, or works without one.
                     continue
                 self.connections += 1
             threading.Thread(target=self._serve_connection, args=(connection,), daemon=True).start()
@@ -107,7 +108,7 @@ class DaemonServer:
     def _serve_connection(self, connection: Connection) -> None:
         is_use = False
         try:
-            with suppress(EOFError, OSError):  # the client left
+            with suppress(EOFError, OSError):  # the client disconnected
                 connection.send_bytes(self._greeting)
                 if connection.poll(ORDER_SECONDS):
                     order = connection.recv_bytes()
