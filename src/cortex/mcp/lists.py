@@ -1,6 +1,7 @@
-"""The answers to what a client lists at its start, given before the SDK is loaded, from a file made beforehand.
+"""Responses to a client's list requests, served from a generated file before the SDK is loaded.
 
-Standard library only. `make lists` writes the file by asking the SDK; a test holds the answers equal, byte for byte.
+This module uses only the standard library. `make lists` generates the file from the SDK's responses, and a test checks
+that they are identical.
 """
 
 import json
@@ -14,7 +15,7 @@ from cortex.settings.value_types import TOOL_PRESETS
 
 LISTS = Path(__file__).with_name("lists.json")
 TOOLS = "tools/list"
-# Clients ask for all that the server says it has, and some for the tools last.
+# Clients request every list that the server announces, and some request the tools last.
 METHODS = (TOOLS, "prompts/list", "resources/list", "resources/templates/list")
 
 # In a tool's `_meta`: Claude Code keeps that tool out of its deferred tool search.
@@ -24,9 +25,9 @@ _INCLUDED = {"trust": ("memory", "trust"), "all": TOOL_PRESETS}
 
 
 def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes | None:
-    """The answer to a request for a whole list, with its newline. None: the SDK is to say what it makes of the line.
+    """Return the response line for a request for a whole list, or None to leave the line to the SDK.
 
-    Only for a client that may do everything, after it shook hands by a version of `initialize.VERSIONS`.
+    Use it only for a client with full permissions, after a handshake in one of `initialize.VERSIONS`.
     """
     request = read_request(line)
     if not _is_whole_list(request):
@@ -35,7 +36,7 @@ def list_reply(line: bytes, settings: Settings, client_name: str = "") -> bytes 
 
 
 def stateless_list_reply(line: bytes, settings: Settings) -> bytes | None:
-    """The same in the stateless protocol. By default Codex leaves out a server whose tools take over a second."""
+    """Like `answer_list`, for the stateless protocol. Codex drops a server whose tools take over a second to list."""
     request = read_request(line)
     client_name = stateless_client_name(request)
     if client_name is None or request.get("method") not in METHODS:
@@ -46,7 +47,7 @@ def stateless_list_reply(line: bytes, settings: Settings) -> bytes | None:
 def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, Any]:
     if method == TOOLS:
         entries = _read_lines(*(f'{{"preset":"{name}"' for name in offered_presets(settings)))
-        tools = [_listed(entry["tool"], settings) for entry in entries]
+        tools = [_adapt_tool(entry["tool"], settings) for entry in entries]
         if not gets_structured(settings, client_name):
             for tool in tools:
                 del tool["outputSchema"]
@@ -55,23 +56,23 @@ def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, A
 
 
 def offered_presets(settings: Settings) -> tuple[str, ...]:
-    """The presets whose tools are offered: each that was chosen, and those that it includes."""
+    """Return the configured tool presets and those that they include."""
     chosen = {part for name in settings.mcp_tools for part in _INCLUDED.get(name, (name,))}
     return tuple(name for name in TOOL_PRESETS if name in chosen)
 
 
 def marks_default_tools(settings: Settings) -> bool:
-    """Whether the seven default tools get ALWAYS_LOAD. `cortex install` loads any smaller set than `all` as a whole."""
+    """Check whether the seven default tools get ALWAYS_LOAD. `cortex install` makes smaller sets fully visible."""
     return "all" in settings.mcp_tools
 
 
 def listed_name(tool_name: str, settings: Settings) -> str:
-    """The name in the list: with a dot after the server's name where `mcp.tool_names` says so."""
+    """Return a tool's listed name, with a dot after `cortex` if `mcp.tool_names` is `dotted`."""
     return tool_name.replace("_", ".", 1) if settings.mcp_tool_names == "dotted" else tool_name
 
 
 def _is_whole_list(request: Any) -> bool:
-    """Whether it asks for a list without a cursor. Clients that want to hear of progress say so with every request."""
+    """Check whether a request asks for a list without a cursor. Some clients add a progress token to every request."""
     if not isinstance(request, dict) or not {"jsonrpc", "id", "method"} <= request.keys():
         return False
     if request["jsonrpc"] != "2.0" or request["method"] not in METHODS or not is_id(request["id"]):
@@ -88,14 +89,14 @@ def _is_progress(rest: dict[str, Any]) -> bool:
 
 
 def _read_lines(*beginnings: str) -> list[Any]:
-    """The objects on the lines that begin so. Each tool and each other list has a line, and most are not needed."""
+    """Parse only the lines with these prefixes. The file has one line per tool and per other list."""
     with LISTS.open(encoding="utf-8") as lines:
         return [
             json.JSONDecoder().raw_decode(line, line.index("{"))[0] for line in lines if line.startswith(beginnings)
         ]
 
 
-def _listed(tool: dict[str, Any], settings: Settings) -> dict[str, Any]:
+def _adapt_tool(tool: dict[str, Any], settings: Settings) -> dict[str, Any]:
     if not marks_default_tools(settings):
         tool.pop("_meta", None)
     return tool | {"name": listed_name(tool["name"], settings)}

@@ -1,4 +1,4 @@
-"""The project a client works in: what its roots say, else the folder that it was started in."""
+"""Detection of a client's project, from its roots or else from its working directory."""
 
 import asyncio
 import logging
@@ -27,60 +27,59 @@ logger = logging.getLogger("cortex.mcp.workplace")
 
 
 class ProjectResolver:
-    """Finds the project at the first call and keeps it until the roots change.
+    """A resolver that finds the project at the first call and caches it until the roots change.
 
-    `folder` is where the client works if it names no roots; where that is not known either, `otherwise` is the project.
-    Only roots of a client that is `here`, on this machine, name folders that can be looked into. `former` is the
-    header in which a client elsewhere lists its former project names.
+    `folder` is the client's working directory if it has no roots. If that is unknown too, `otherwise` is the project.
+    Roots are used only if the client is `here`, on this machine. `former` is the header in which a remote client lists
+    its former project names.
     """
 
     def __init__(self, folder: Path | None, otherwise: str = "", *, here: bool = True, former: str = "") -> None:
         self._folder = folder
-        self._otherwise = otherwise
-        self._here = here
-        self._finding = asyncio.Lock()
-        self._found: str | None = None
+        self._default_project = otherwise
+        self._is_local = here
+        self._lock = asyncio.Lock()
+        self._project: str | None = None
         self._changes = 0
-        # Where roots come with each request: the last folder, and its project.
+        # For protocol versions that send roots with each request: the last folder and its project.
         self._last_root: tuple[Path | None, str] | None = None
-        # The folder that each project was found from, the latest last.
+        # The folder from which each project was detected, most recent last.
         self._folders: dict[str, Path] = {}
         self.tracker = ProjectTracker(former)
 
     async def project(self, calling: Calling) -> str:
-        """The project of a request that names none. Raises RootsNeeded."""
-        if self._here and roots.sends_roots_with_requests(calling):
-            return await self._project_of_roots(roots.request_roots(calling))
-        if self._found is not None:
-            return self._found
-        async with self._finding:
-            if self._found is not None:
-                return self._found
+        """Return the project for a request that names none. Raises RootsNeeded."""
+        if self._is_local and roots.sends_roots_with_requests(calling):
+            return await self._detect_from_roots(roots.request_roots(calling))
+        if self._project is not None:
+            return self._project
+        async with self._lock:
+            if self._project is not None:
+                return self._project
             changes = self._changes
-            folder = (await _root(calling) if self._here else None) or self._folder
-            found = await self._detect(folder)
+            folder = (await _fetch_root(calling) if self._is_local else None) or self._folder
+            detected = await self._detect(folder)
             if changes == self._changes:
-                self._found = found
-            return found
+                self._project = detected
+            return detected
 
     async def folder(self, calling: Calling) -> Path | None:
-        """The folder that the client works in, if that is known. Raises RootsNeeded."""
+        """Return the client's working directory, if it is known. Raises RootsNeeded."""
         return self._folders.get(await self.project(calling))
 
     def known_folder(self, project: str) -> Path | None:
-        """The client's folder as far as it is known without asking. A setting may have named the project."""
+        """Return the client's folder without asking the client. The project may have come from a setting instead."""
         return self._folders.get(project) or next(reversed(self._folders.values()), self._folder)
 
     def changed(self) -> None:
-        """The client has other roots now."""
-        self._found = None
+        self._project = None
         self._changes += 1
 
     async def place_caller(self, app: App, caller: Caller) -> Caller:
-        """The caller in the project that holds the memory of its folder, whose name may have changed."""
+        """Return the caller with the project that holds its folder's facts, which may have been renamed."""
         return await self.tracker.place_caller(app, caller, self._folders.get(caller.project))
 
-    async def _project_of_roots(self, uris: list[str] | None) -> str:
+    async def _detect_from_roots(self, uris: list[str] | None) -> str:
         folder = next(filter(None, map(folder_of, uris or ())), self._folder)
         if self._last_root is None or (uris is not None and self._last_root[0] != folder):
             self._last_root = folder, await self._detect(folder)
@@ -88,7 +87,7 @@ class ProjectResolver:
 
     async def _detect(self, folder: Path | None) -> str:
         if folder is None:
-            return self._otherwise
+            return self._default_project
         project = await asyncio.to_thread(project_of, folder)
         if self._folders.pop(project, None) is None and len(self._folders) >= MCP_FOLDERS_MAX:
             del self._folders[next(iter(self._folders))]
@@ -97,12 +96,11 @@ class ProjectResolver:
 
 
 def project_of(folder: Path) -> str:
-    """The project that a folder of this machine belongs to."""
     return project_detection.detect(folder, home=project_detection.user_home() or Path("/"))
 
 
 def folder_of(uri: str) -> Path | None:
-    """The folder that a `file:` URI names; None for anything else."""
+    """Return the local folder of a `file:` URI, or None for any other URI."""
     try:
         parts = urlsplit(uri)
     except ValueError:
@@ -115,8 +113,8 @@ def folder_of(uri: str) -> Path | None:
     return Path(path) if Path(path).is_absolute() else None
 
 
-async def _root(calling: Calling) -> Path | None:
-    """The client's first root that is a folder. A client that does not answer in time is as one that has none."""
+async def _fetch_root(calling: Calling) -> Path | None:
+    """Ask the client for its first root folder. Return None if it has none or does not respond in time."""
     capabilities = calling.session.client_capabilities
     if capabilities is None or capabilities.roots is None:
         return None
@@ -125,10 +123,10 @@ async def _root(calling: Calling) -> Path | None:
             ListRootsRequest(),
             ListRootsResult,
             request_read_timeout_seconds=MCP_ROOTS_SECONDS,
-            # Asked within the answer to the call: over HTTP there may be no other way to the client.
+            # Send it within the call's response, since HTTP may have no other channel to the client.
             metadata=ServerMessageMetadata(related_request_id=calling.request_id),
         )
-    except (MCPError, ValueError) as error:  # a ValueError is an answer of the wrong form
-        logger.warning("the client's roots are not known: %s", error)
+    except (MCPError, ValueError) as error:  # ValueError means a malformed response
+        logger.warning("cannot get the client's roots: %s", error)
         return None
     return next((folder for root in listed.roots if (folder := folder_of(str(root.uri)))), None)

@@ -1,4 +1,4 @@
-"""Keeping a client with its memory when the project name of its folder changes, also during a session."""
+"""Tracking of a client's project when the project name of its folder changes, even during a session."""
 
 import asyncio
 import logging
@@ -21,20 +21,20 @@ logger = logging.getLogger("cortex.mcp.project")
 
 
 class ProjectTracker:
-    """Locates the memory of one client. `former_header` lists the former project names of a remote client."""
+    """A tracker of one client's project. `former_header` lists the former project names of a remote client."""
 
     def __init__(self, former_header: str = "") -> None:
         self._former = [unquote(name) for name in former_header.split(",")[: known_folders.FORMER_NAMES_MAX] if name]
         self._lock = asyncio.Lock()
         self._folder: Path | None = None
         self._git_config = ""
-        # What the location was computed from.
+        # The inputs from which the location was computed.
         self._state: object = None
         self._location = ProjectLocation("")
         self._notice: str | None = None
 
     async def place_caller(self, app: App, caller: Caller, folder: Path | None) -> Caller:
-        """The caller in the project that holds its memory. `folder` is None unless the project was found from it."""
+        """Return the caller with the project that holds its facts. Pass `folder` only if the project came from it."""
         if folder is None and not self._former:
             return caller
         async with self._lock:
@@ -44,12 +44,12 @@ class ProjectTracker:
         return caller if name == caller.project else replace(caller, project=name)
 
     def take_notice(self) -> str | None:
-        """The line that says where earlier facts were left, once after each change."""
+        """Return the notice about facts left under a former name, once after each change."""
         notice, self._notice = self._notice, None
         return notice
 
     def _read_state(self, caller: Caller, folder: Path | None) -> object:
-        """A value that changes when a remote does or the folder goes. It is read for every call, so it is cheap."""
+        """Return a value that changes if a git remote changes or the folder disappears. It runs for every call."""
         try:
             config = os.stat(self._git_config)  # noqa: PTH116
         except (OSError, ValueError):
@@ -61,12 +61,12 @@ class ProjectTracker:
         self._git_config = "" if checkout is None else str((checkout.git_dir or checkout.root / ".git") / "config")
         state, read = self._read_state(caller, folder), app.context.database.read
         if folder is None:
-            left = await read(lambda tx: projects.keep_with_facts(tx, self._former))
-            location = ProjectLocation(caller.project, elsewhere=left)
+            former_with_facts = await read(lambda tx: projects.keep_with_facts(tx, self._former))
+            location = ProjectLocation(caller.project, elsewhere=former_with_facts)
         elif await asyncio.to_thread(os.path.lexists, folder):
             location = await _follow_folder(app, caller, folder)
         else:
-            # The folder was moved away. Its project is renamed whenever it is first used in its new place.
+            # The folder was moved. Its project is renamed when it is first used in its new location.
             last = self._location.name if folder == self._folder else caller.project
             location, state = ProjectLocation(await read(lambda tx: projects.follow_renames(tx, last))), None
         if location.rename_to is not None:
@@ -82,9 +82,10 @@ class ProjectTracker:
 
 
 async def _follow_folder(app: App, caller: Caller, folder: Path) -> ProjectLocation:
-    """Locate the memory of a folder, and give it the folder's new name if the caller may."""
+    """Locate a folder's project, and rename it to the folder's new name if the caller is allowed to."""
     context = app.context
-    settings = structs.replace(context.settings, project=None)  # the project of a node is not that of its clients
+    # the server's project setting does not apply to its clients
+    settings = structs.replace(context.settings, project=None)
     location = await context.database.read(lambda tx: locate_project(settings, folder, tx))
     if location.rename_to is None or not caller.grant.allows("admin"):
         return location
@@ -92,6 +93,6 @@ async def _follow_folder(app: App, caller: Caller, folder: Path) -> ProjectLocat
         await app.call(
             RenameProject(old=location.name, new=location.rename_to), context=replace(context, caller=caller)
         )
-    except CortexError as error:  # another process was first, or the file is read-only
+    except CortexError as error:  # another process renamed it first, or the database is read-only
         logger.info("the project %r was not renamed: %s", location.name, error.message)
     return await context.database.read(lambda tx: locate_project(settings, folder, tx))

@@ -1,4 +1,4 @@
-"""Resources: facts, projects and the ledger's checkpoint, to be read, and to be told changes of."""
+"""MCP resources that clients can read and subscribe to: facts, projects and the ledger's checkpoint."""
 
 import hashlib
 from typing import Any
@@ -40,8 +40,8 @@ _URI_CHARS_MAX = 2_048
 
 
 async def list_resources(_calling: Calling, _params: PaginatedRequestParams | None) -> ListResourcesResult:
-    """What can be read without knowing a name."""
-    about = "The signed tree head of the ledger: what an outsider needs to check it."
+    """List the resources that have a fixed URI."""
+    about = "The ledger's signed tree head, with which an outside party can verify it."
     return ListResourcesResult(
         resources=[
             Resource(uri=_CHECKPOINT, name="checkpoint", title="Checkpoint", description=about, mime_type="text/plain")
@@ -50,19 +50,18 @@ async def list_resources(_calling: Calling, _params: PaginatedRequestParams | No
 
 
 async def list_templates(_calling: Calling, _params: PaginatedRequestParams | None) -> ListResourceTemplatesResult:
-    """What can be read by name."""
     fact = ResourceTemplate(
         uri_template=f"{_SCHEME}://facts/{{id}}",
         name="fact",
         title="A fact",
-        description="One fact, by its id or the last 8 digits of it, with its history.",
+        description="One fact with its history, by its id or the id's last 8 digits.",
         mime_type=_MARKDOWN,
     )
     project = ResourceTemplate(
         uri_template=f"{_SCHEME}://projects/{{project}}",
         name="project",
         title="A project's newest facts",
-        description="The facts that changed last. The project's name is percent-encoded.",
+        description="The most recently changed facts. The project's name is percent-encoded.",
         mime_type=_MARKDOWN,
     )
     return ListResourceTemplatesResult(resource_templates=[fact, project])
@@ -71,33 +70,33 @@ async def list_templates(_calling: Calling, _params: PaginatedRequestParams | No
 async def read_resource(
     session: ClientSession, calling: Calling, params: ReadResourceRequestParams
 ) -> ReadResourceResult:
-    """The text of a resource, within the budget of a result."""
+    """Return a resource's text, within the token budget of a result."""
     uri = str(params.uri)
     try:
-        text, kind = await _resource(session, calling, uri)
+        text, kind = await _read_text(session, calling, uri)
     except CortexError as error:
         raise resource_error(calling, uri, error) from None
     return ReadResourceResult(contents=[TextResourceContents(uri=uri, mime_type=kind, text=text)])
 
 
 def resource_error(calling: Calling, uri: str, error: CortexError) -> MCPError:
-    """The protocol's error about a resource. A missing one has a code of its own up to version 2025-11-25."""
+    """Return the protocol error for a resource. Up to version 2025-11-25, a missing one has its own code."""
     if not isinstance(error, NotFound):
         return protocol_error(error)
     code = _RESOURCE_NOT_FOUND if calling.protocol_version in HANDSHAKE_PROTOCOL_VERSIONS else INVALID_PARAMS
     return MCPError(code=code, message=error_text(error), data={"uri": uri[:_URI_CHARS_MAX]})
 
 
-async def _resource(session: ClientSession, calling: Calling, uri: str) -> tuple[str, str]:
-    request = _asked(uri)
+async def _read_text(session: ClientSession, calling: Calling, uri: str) -> tuple[str, str]:
+    request = _build_request(uri)
     if isinstance(request, MakeCheckpoint):
         return (await session.run(calling, request)).note, "text/plain"
     return await call_tool.result_text(session, calling, request), _MARKDOWN
 
 
-def _asked(uri: str) -> Request[Any]:
-    """The request that reads a resource. Raises NotFound, Invalid."""
-    match _parts(uri):
+def _build_request(uri: str) -> Request[Any]:
+    """Return the request that reads a resource. Raises NotFound or Invalid."""
+    match _split_uri(uri):
         case "facts", name:
             return ShowFact(id=name, history=True)
         case "projects", name:
@@ -105,22 +104,22 @@ def _asked(uri: str) -> Request[Any]:
         case "ledger", "checkpoint":
             return MakeCheckpoint()
         case _:
-            raise NotFound(f"there is no resource {uri[:200]!r}", "see resources/templates/list")
+            raise NotFound(f"unknown resource {uri[:200]!r}", "see resources/templates/list")
 
 
-def _parts(uri: str) -> tuple[str, str]:
-    """The two names of a `cortex:` URI. Only the first slash divides them; others are percent-encoded or not."""
+def _split_uri(uri: str) -> tuple[str, str]:
+    """Split a `cortex:` URI into a kind and a name at the first slash. The name may contain more slashes."""
     try:
         parts = urlsplit(uri)
         name = unquote(parts.path.removeprefix("/"), errors="strict")
     except ValueError:
-        raise Invalid(f"{uri[:200]!r} is not a URI in UTF-8", "see resources/templates/list") from None
+        raise Invalid(f"invalid URI {uri[:200]!r}", "see resources/templates/list") from None
     return (parts.netloc, name) if parts.scheme == _SCHEME else ("", "")
 
 
 async def state(session: ClientSession, calling: Calling, uri: str) -> bytes | None:
-    """What tells one state of a resource from another; None where the caller sees nothing there. Raises Invalid."""
-    request = _asked(uri)
+    """Return a value that changes with a resource, or None if the caller cannot see it. Raises Invalid."""
+    request = _build_request(uri)
     try:
         if isinstance(request, MakeCheckpoint):
             permit(session.grant, BY_REQUEST[MakeCheckpoint])
@@ -129,6 +128,6 @@ async def state(session: ClientSession, calling: Calling, uri: str) -> bytes | N
         response = await session.run(calling, request)
     except (NotFound, Forbidden):
         return None
-    # The page's cursor holds a time.
+    # Leave out the page's cursor, which contains a time.
     plain = structs.replace(response, next=None) if isinstance(response, FactPage) else response
     return hashlib.sha256(msgspec.json.encode(plain, enc_hook=encode_custom)).digest()

@@ -1,4 +1,4 @@
-"""The MCP server: the SDK's protocol machinery with the operations behind it."""
+"""The MCP server, which connects the SDK's protocol handling to the operations."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -26,10 +26,12 @@ T = TypeVar("T")
 
 
 def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
-    """The SDK's server with our handlers. `at` finds the session of whoever calls."""
+    """Build the SDK's server with Cortex's handlers. `at` returns the caller's session."""
     catalog = tools.ToolCatalog()
 
-    def served(handler: Callable[[ClientSession, Calling, P], Awaitable[T]]) -> Callable[[Calling, P], Awaitable[T]]:
+    def bind_session(
+        handler: Callable[[ClientSession, Calling, P], Awaitable[T]],
+    ) -> Callable[[Calling, P], Awaitable[T]]:
         return lambda calling, params: handler(at(calling), calling, params)
 
     async def list_tools(calling: Calling, _params: PaginatedRequestParams | None) -> ListToolsResult:
@@ -41,7 +43,7 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
         session = at(calling)
         return await call_tool.call(session, catalog.offer(session.settings, session.grant), calling, params)
 
-    async def roots_changed(calling: Calling, _params: NotificationParams) -> None:
+    async def on_roots_changed(calling: Calling, _params: NotificationParams) -> None:
         at(calling).resolver.changed()
 
     server: Server[Any] = Server(
@@ -49,28 +51,29 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
         version=__version__,
         title=initialize.TITLE,
         instructions=initialize.INSTRUCTIONS,
-        # Arguments are checked where operations are decoded; no header repeats any of them.
+        # Arguments are validated when the request is decoded, and none is mirrored in a header.
         get_tool_input_schema=lambda _name: None,
         on_list_tools=list_tools,
         on_list_resources=resources.list_resources,
         on_list_resource_templates=resources.list_templates,
-        on_read_resource=served(resources.read_resource),
-        on_subscribe_resource=served(subscriptions.subscribe),
-        on_unsubscribe_resource=served(subscriptions.unsubscribe),
-        on_subscriptions_listen=served(subscriptions.listen),
+        on_read_resource=bind_session(resources.read_resource),
+        on_subscribe_resource=bind_session(subscriptions.subscribe),
+        on_unsubscribe_resource=bind_session(subscriptions.unsubscribe),
+        on_subscriptions_listen=bind_session(subscriptions.listen),
         on_list_prompts=prompts.list_prompts,
-        on_get_prompt=_asking_for_roots(served(prompts.get_prompt)),
+        on_get_prompt=_wrap_with_roots_request(bind_session(prompts.get_prompt)),
     )
-    # Here a plain dictionary may be the result. The SDK checks it in any case; a model would be made for nothing.
-    server.add_request_handler("tools/call", CallToolRequestParams, _asking_for_roots(call))
-    server.add_notification_handler("notifications/roots/list_changed", NotificationParams, roots_changed)
-    # The SDK's own only makes spans, and ours begin where operations run.
+    # A handler added this way may return a plain dict. The SDK validates it anyway, so building a model would be
+    # wasted.
+    server.add_request_handler("tools/call", CallToolRequestParams, _wrap_with_roots_request(call))
+    server.add_notification_handler("notifications/roots/list_changed", NotificationParams, on_roots_changed)
+    # Replace the SDK's middleware, which only creates tracing spans. Cortex starts its own for each operation.
     server.middleware[:] = [partial(_add_instructions, at), _declare_fixed_lists]
     return server
 
 
 async def _declare_fixed_lists(ctx: Calling, call_next: CallNext) -> HandlerResult:
-    """The SDK announces changing lists for every server that takes subscriptions."""
+    """Declare the lists as fixed. The SDK announces changing lists for every server that accepts subscriptions."""
     result = await call_next(ctx)
     if ctx.method == "server/discover" and isinstance(result, dict):
         result["capabilities"] |= initialize.CAPABILITIES
@@ -78,15 +81,15 @@ async def _declare_fixed_lists(ctx: Calling, call_next: CallNext) -> HandlerResu
 
 
 async def _add_instructions(at: Callable[[Calling], ClientSession], ctx: Calling, call_next: CallNext) -> HandlerResult:
-    """Give each client the instructions for its own sets of tools: the SDK has one text for all."""
+    """Give each client the instructions for its own tool sets. The SDK has one text for all clients."""
     result = await call_next(ctx)
     if ctx.method in ("initialize", "server/discover") and isinstance(result, dict):
-        with suppress(MCPError):  # headers that the key does not allow are refused at the first call
+        with suppress(MCPError):  # headers that the API key does not allow are rejected at the first call
             result["instructions"] = initialize.compose_instructions(at(ctx).settings.mcp_tools)
     return result
 
 
-def _asking_for_roots(
+def _wrap_with_roots_request(
     handler: Callable[[Calling, P], Awaitable[T]],
 ) -> Callable[[Calling, P], Awaitable[T | InputRequiredResult]]:
     async def handle(calling: Calling, params: P) -> T | InputRequiredResult:

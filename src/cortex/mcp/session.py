@@ -1,4 +1,4 @@
-"""Where requests of a client become operations: the caller named, progress told, errors in words."""
+"""A client's MCP session, which identifies the caller, runs operations and reports their progress."""
 
 import asyncio
 import time
@@ -34,14 +34,14 @@ _UNKNOWN_CLIENT = "mcp-client"
 
 
 class Closeable(Protocol):
-    """What ends when its client goes."""
+    """A resource that is closed when its client disconnects."""
 
     def close(self) -> None:
-        """End it."""
+        """Release the resource."""
 
 
 class ClientSession:
-    """One client's way to the operations. `identify` says who calls, `opened` gives the application."""
+    """One client's access to the operations. `identify` returns the caller, and `opened` the application."""
 
     def __init__(
         self,
@@ -58,24 +58,26 @@ class ClientSession:
         self.grant = grant
         self._opened = opened
         self._identify = identify
-        self._under_way = 0
+        self._calls_running = 0
         self._last: Context | None = None
-        # The workspace that this client created last: the one that is meant where it names none.
+        # The workspace that this client created last. It is the default for requests that name none.
         self._workspace: str | None = None
-        # What else belongs to this client, by its type; it is closed with the session.
+        # Other resources of this client, by type. They are closed with the session.
         self.beside: dict[type, Closeable] = {}
 
     async def run(self, calling: Calling, request: Request[R]) -> R:
-        """Run a request for the client. The SDK drops progress that it did not ask for."""
-        if self._under_way >= limits.MCP_CALLS_MAX:
+        """Run a request for the client, and report progress if the client asked for it."""
+        if self._calls_running >= limits.MCP_CALLS_MAX:
             raise Unavailable(
-                f"{limits.MCP_CALLS_MAX} calls are under way", "wait for some of them", retry_after_ms=100
+                f"too many concurrent calls (the limit is {limits.MCP_CALLS_MAX})",
+                "wait for some to finish",
+                retry_after_ms=100,
             )
-        self._under_way += 1
+        self._calls_running += 1
         try:
             app = await self._opened()
             caller = await self._identify(calling)
-            context = self._context(app, await self.resolver.place_caller(app, caller))
+            context = self._get_context(app, await self.resolver.place_caller(app, caller))
             operation = BY_REQUEST[type(request)]
             if operation.destructive:
                 context = replace(context, caller=replace(context.caller, full_ids=True))
@@ -86,10 +88,10 @@ class ClientSession:
                 context = replace(context, caller=replace(context.caller, folder=folder))
             return await _call_with_progress(app, context, calling, request)
         finally:
-            self._under_way -= 1
+            self._calls_running -= 1
 
     async def _run_in_workspace(self, app: App, context: Context, calling: Calling, request: Request[R]) -> R:
-        """Run a request of code memory. Only the file's owner has a folder here; a client with an API key has none."""
+        """Run a code memory request. Only the database's owner has a local folder, unlike a client with an API key."""
         if self.grant.key is None:
             context = replace(context, caller=replace(context.caller, folder=await self.resolver.folder(calling)))
         fields = structs.asdict(request)
@@ -107,26 +109,25 @@ class ClientSession:
         self._recorder.add_reply(self._last.caller, client_name(calling), tool, response, result)
 
     def gets_structured(self, calling: Calling) -> bool:
-        """Whether the answer to this request has structured content, or output schemas."""
+        """Check whether the response to this request has structured content or output schemas."""
         if calling.meta and calling.meta.get(hosts.STRUCTURED_META) is True:
             return True
         client = calling.session.client_params
         return hosts.gets_structured(self.settings, client.client_info.name if client else "")
 
-    def _context(self, app: App, caller: Caller) -> Context:
-        """What operations may use for this caller, who is nearly always the one before."""
+    def _get_context(self, app: App, caller: Caller) -> Context:
+        """Return the context for this caller, reusing the last one since the caller rarely changes."""
         if self._last is None or self._last.caller is not caller:
             self._last = replace(app.context, caller=caller)
         return self._last
 
     async def app(self) -> App:
-        """The application, opened if need be."""
+        """Return the application, opening it if needed."""
         return await self._opened()
 
     def close(self) -> None:
-        """The client is gone."""
-        for found in self.beside.values():
-            found.close()
+        for resource in self.beside.values():
+            resource.close()
 
 
 async def _call_with_progress(app: App, context: Context, calling: Calling, request: Request[R]) -> R:
@@ -139,14 +140,14 @@ async def _call_with_progress(app: App, context: Context, calling: Calling, requ
 
 
 class LazyApp:
-    """The file of a server that serves one client: opened at the first need, which may be never."""
+    """The application of a single-client server. It is opened on first use, which may never come."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
         self._opening: asyncio.Task[App] | None = None
 
     async def app(self) -> App:
-        """The application. One call opens it for all; after a failure the next call tries again."""
+        """Return the application. Concurrent calls share one open, and the next call retries after a failure."""
         if self._opening is None:
             self._opening = asyncio.create_task(asyncio.to_thread(self._open))
         opening = self._opening
@@ -160,39 +161,39 @@ class LazyApp:
     def _open(self) -> App:
         if self._settings.url is None:
             return open_app(self._settings, face="mcp")
-        from cortex.client.private_app import NodeApp  # only a client of a node needs an HTTP client
+        from cortex.client.private_app import NodeApp  # only a server's client needs the HTTP client
 
         return NodeApp(self._settings)
 
     def close(self) -> None:
-        """Finish what is queued and close the file, if it was opened."""
+        """Finish the queued work and close the database, if it was opened."""
         if self._opening is not None and self._opening.done() and not self._opening.exception():
             self._opening.result().close()
 
 
 def owner(settings: Settings, resolver: ProjectResolver) -> Identify:
-    """Who calls where the client was started by whoever owns the file."""
-    known: Caller | None = None
+    """Return the function that identifies the caller if the database's owner started the client."""
+    cached: Caller | None = None
 
     async def identify(calling: Calling) -> Caller:
-        nonlocal known
+        nonlocal cached
         project = settings.project if settings.project is not None else await resolver.project(calling)
         actor = settings.agent or client_name(calling)
-        if known is None or (known.actor, known.project) != (actor, project):
-            known = Caller(actor=actor, claimed=settings.agent is None, face="mcp", project=project)
-        return known
+        if cached is None or (cached.actor, cached.project) != (actor, project):
+            cached = Caller(actor=actor, claimed=settings.agent is None, face="mcp", project=project)
+        return cached
 
     return identify
 
 
 def client_name(calling: Calling) -> str:
-    """What the client calls itself, as the ledger takes names."""
+    """Return the client's own name, in a form that the ledger accepts."""
     client = calling.session.client_params.client_info.name if calling.session.client_params else ""
     return actor_name(client) if client else _UNKNOWN_CLIENT
 
 
 class _Reporter:
-    """Progress as notifications, no more often than every MCP_PROGRESS_MS and never backwards."""
+    """A sender of progress notifications, at most one per MCP_PROGRESS_MS and never going backwards."""
 
     def __init__(self, calling: Calling) -> None:
         self._session = calling.session
@@ -202,7 +203,7 @@ class _Reporter:
         self._sending: set[asyncio.Task[None]] = set()
 
     def report(self, done: int, total: int, label: str) -> None:
-        """Called from any thread."""
+        """Report progress from any thread."""
         now = time.monotonic()
         last = total > 0 and done >= total
         if done <= self._done or (now - self._sent_at < MCP_PROGRESS_MS / 1000 and not last):
@@ -211,7 +212,7 @@ class _Reporter:
         self._loop.call_soon_threadsafe(self._send, done, total, label)
 
     async def finish(self) -> None:
-        """Let what was reported go out before the answer; nothing may follow it."""
+        """Wait for pending notifications, since none may follow the response."""
         await asyncio.sleep(0)
         if self._sending:
             await asyncio.wait(self._sending)
@@ -223,6 +224,6 @@ class _Reporter:
 
 
 def protocol_error(error: CortexError) -> MCPError:
-    """An error for what has no error result of its own: resources and prompts."""
-    ours = error.kind in {"internal", "corrupt", "unavailable"}
-    return MCPError(code=INTERNAL_ERROR if ours else INVALID_PARAMS, message=error_text(error))
+    """Convert an error for resources and prompts, which have no error results."""
+    is_server_fault = error.kind in {"internal", "corrupt", "unavailable"}
+    return MCPError(code=INTERNAL_ERROR if is_server_fault else INVALID_PARAMS, message=error_text(error))

@@ -1,7 +1,7 @@
-"""Clients are told when a resource changed that they subscribed to, whichever process changed it.
+"""Notifications to clients when a subscribed resource changes, whichever process changed it.
 
-Every commit gives the file another version, which takes microseconds to read; only then are resources looked at, with
-the eyes of whoever subscribed.
+Every commit changes the database's version, which takes microseconds to read. Only after such a change are the
+resources read again, with the subscriber's permissions.
 """
 
 import asyncio
@@ -23,28 +23,28 @@ from cortex.mcp import resources
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession, protocol_error
 
-# Resources that one client may be told changes of, and how often they are looked at.
+# The most subscriptions of one client, and the polling interval.
 MCP_WATCHED_MAX = 100
 MCP_WATCH_MS = 200
 
 logger = logging.getLogger(__name__)
 
-# Who is told that a resource changed.
-Tell = Callable[[str], Awaitable[None]]
+# Called with the URI of a changed resource.
+Notify = Callable[[str], Awaitable[None]]
 
 
 class Subscriptions:
-    """What one client wants to be told of. `close` ends it."""
+    """One client's subscriptions."""
 
     def __init__(self, session: ClientSession) -> None:
         self._session = session
-        self._wanted: dict[str, tuple[Calling, Tell, bytes | None]] = {}
-        self._looking: asyncio.Task[None] | None = None
+        self._subscribed: dict[str, tuple[Calling, Notify, bytes | None]] = {}
+        self._poller: asyncio.Task[None] | None = None
 
-    async def add(self, calling: Calling, uri: str, tell: Tell) -> None:
-        """Tell of changes from now on. Raises Invalid for what is no resource, Unavailable for too many."""
-        if uri not in self._wanted and len(self._wanted) >= MCP_WATCHED_MAX:
-            raise Unavailable(f"{MCP_WATCHED_MAX} resources are subscribed to", "unsubscribe from some")
+    async def add(self, calling: Calling, uri: str, notify: Notify) -> None:
+        """Subscribe to a resource. Raises Invalid for a bad URI, and Unavailable if there are too many."""
+        if uri not in self._subscribed and len(self._subscribed) >= MCP_WATCHED_MAX:
+            raise Unavailable(f"too many subscriptions (the limit is {MCP_WATCHED_MAX})", "unsubscribe from some")
         app = await self._session.app()
 
         def read_version() -> int | None:
@@ -52,68 +52,65 @@ class Subscriptions:
             return None if shared is None else shared + (app.context.private.version() or 0)
 
         version = read_version()
-        self._wanted[uri] = calling, tell, await resources.state(self._session, calling, uri)
-        if self._looking is None or self._looking.done():
-            self._looking = asyncio.create_task(self._look(read_version, version))
+        self._subscribed[uri] = calling, notify, await resources.state(self._session, calling, uri)
+        if self._poller is None or self._poller.done():
+            self._poller = asyncio.create_task(self._poll(read_version, version))
 
     def remove(self, uri: str) -> None:
-        """Tell no more of this one."""
-        self._wanted.pop(uri, None)
+        self._subscribed.pop(uri, None)
 
     def close(self) -> None:
-        """Tell of nothing any more."""
-        self._wanted.clear()
-        if self._looking is not None:
-            self._looking.cancel()
+        self._subscribed.clear()
+        if self._poller is not None:
+            self._poller.cancel()
 
-    async def _look(self, current: Callable[[], int | None], seen: int | None) -> None:
-        while self._wanted:
+    async def _poll(self, current: Callable[[], int | None], seen: int | None) -> None:
+        while self._subscribed:
             await asyncio.sleep(MCP_WATCH_MS / 1000)
             version = current()
             if version is None or version == seen:
                 continue
             seen = version
-            for uri in list(self._wanted):
-                with suppress(CortexError):  # what cannot be read now is looked at after the next change
+            for uri in list(self._subscribed):
+                with suppress(CortexError):  # an unreadable resource is checked again after the next change
                     await self._compare(uri)
 
     async def _compare(self, uri: str) -> None:
-        calling, tell, before = self._wanted[uri]
+        calling, notify, before = self._subscribed[uri]
         now = await resources.state(self._session, calling, uri)
-        if uri in self._wanted and now != before:
-            self._wanted[uri] = calling, tell, now
-            await tell(uri)
+        if uri in self._subscribed and now != before:
+            self._subscribed[uri] = calling, notify, now
+            await notify(uri)
 
 
 async def subscribe(session: ClientSession, calling: Calling, params: SubscribeRequestParams) -> EmptyResult:
-    """Tell this client of changes, by notifications of their own."""
+    """Subscribe the client to change notifications for a resource."""
     try:
-        await _of(session).add(calling, str(params.uri), calling.session.send_resource_updated)
+        await _get_subscriptions(session).add(calling, str(params.uri), calling.session.send_resource_updated)
     except CortexError as error:
         raise resources.resource_error(calling, str(params.uri), error) from None
     return EmptyResult()
 
 
 async def unsubscribe(session: ClientSession, _calling: Calling, params: UnsubscribeRequestParams) -> EmptyResult:
-    """Tell this client no more."""
-    _of(session).remove(str(params.uri))
+    _get_subscriptions(session).remove(str(params.uri))
     return EmptyResult()
 
 
 async def listen(
     session: ClientSession, calling: Calling, params: SubscriptionsListenRequestParams
 ) -> SubscriptionsListenResult:
-    """Tell of changes on the stream that is the answer to this request, until the client ends it."""
-    # A bus of its own: on a shared one a client would hear of changes to what it may not see.
+    """Send changes on this request's response stream, until the client closes it."""
+    # Each client gets its own bus. On a shared one, it would hear of changes that it may not see.
     bus, subscriptions = InMemorySubscriptionBus(), Subscriptions(session)
 
-    async def tell(uri: str) -> None:
+    async def notify(uri: str) -> None:
         await bus.publish(ResourceUpdated(uri))
 
     try:
         for uri in params.notifications.resource_subscriptions or ():
-            with suppress(Invalid):  # as one to a resource that never changes
-                await subscriptions.add(calling, str(uri), tell)
+            with suppress(Invalid):  # treat an invalid URI as a resource that never changes
+                await subscriptions.add(calling, str(uri), notify)
         return await ListenHandler(bus)(calling, params)
     except CortexError as error:
         raise protocol_error(error) from None
@@ -121,10 +118,10 @@ async def listen(
         subscriptions.close()
 
 
-def _of(session: ClientSession) -> Subscriptions:
-    """The subscriptions of a client, which end with its session."""
-    found = session.beside.get(Subscriptions)
-    if found is None:
-        found = session.beside[Subscriptions] = Subscriptions(session)
-    assert isinstance(found, Subscriptions), "it is kept by its type"
-    return found
+def _get_subscriptions(session: ClientSession) -> Subscriptions:
+    """Return a client's subscriptions, which are closed with its session."""
+    subscriptions = session.beside.get(Subscriptions)
+    if subscriptions is None:
+        subscriptions = session.beside[Subscriptions] = Subscriptions(session)
+    assert isinstance(subscriptions, Subscriptions), "entries are stored by their type"
+    return subscriptions

@@ -1,7 +1,7 @@
-"""What models read about the seven default tools.
+"""The descriptions of the seven default tools.
 
 These texts are in every request of every session, so they share one budget: 6,000 characters for the whole list.
-Arguments that are not named here are left out of the schema, and are still accepted in a call.
+Arguments that are not named here are left out of the schema, but are still accepted in a call.
 """
 
 from collections.abc import Mapping
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class ToolText:
-    """A tool's description, and the arguments to list with theirs: empty where the name says enough."""
+    """A tool's description, and its listed arguments with their descriptions (empty if the name is enough)."""
 
     description: str
     arguments: Mapping[str, str]
@@ -20,7 +20,7 @@ TOOL_TEXTS = {
     "cortex_store": ToolText(
         "Store one fact for later sessions, without being asked: a decision with its reason, a preference or "
         "correction, a bug's cause and fix. Never status or progress. For an update, pass the old id in replaces. "
-        'Give project: "user" for what is about the person and holds in every repository.',
+        'Use project: "user" for facts about the user that hold in every repository.',
         {
             "content": "One self-contained sentence.",
             "type": "knowledge (default), decision, preference, error, task or pattern.",
@@ -44,7 +44,7 @@ TOOL_TEXTS = {
             "since": "Only facts from then on: 2026-11-12, 7d.",
             "until": "",
             "mode": "Default: hybrid. deep is slower and ranks better.",
-            "top_k": "Most hits. Default: 10.",
+            "top_k": "Max hits. Default: 10.",
         },
     ),
     "cortex_recall": ToolText(
@@ -54,12 +54,12 @@ TOOL_TEXTS = {
             "query": "The task; omit for the essentials.",
             "project": "",
             "mode": "",
-            "max_tokens": "Budget for the answer.",
+            "max_tokens": "The reply's budget.",
         },
     ),
     "cortex_show": ToolText(
         "Show a fact in full, with votes and similar facts.",
-        {"id": "", "history": "With its earlier revisions."},
+        {"id": "", "history": "Include earlier revisions."},
     ),
     "cortex_revise": ToolText(
         "Correct or update a fact. Omitted fields and its history stay.",
@@ -69,7 +69,7 @@ TOOL_TEXTS = {
             "type": "",
             "tags": "",
             "key": "",
-            "replaces": "Older facts that this one ends.",
+            "replaces": "Older facts this one replaces.",
             "confirm": "A stale fact still holds.",
         },
     ),

@@ -1,4 +1,4 @@
-"""Which operations are tools, and how they are described to models."""
+"""The operations that are offered as tools, and their descriptions for models."""
 
 from collections.abc import Iterator, Mapping
 from functools import cache, cached_property
@@ -21,16 +21,16 @@ from cortex.settings import Settings
 MCP_TEXT_CHARS_MAX = 2_047
 MCP_NAME_CHARS_MAX = 60
 
-# Clients written for the earlier design call these without asking for a list.
+# Clients written for the earlier design call these tools without listing tools first.
 EARLIER_TOOLS = frozenset(
     {"cortex_workspace_create", "cortex_vfs_create_file", "cortex_code_list_units", "cortex_search_semantic"}
 )
 
-_MAX_TOKENS = {"type": "integer", "minimum": MCP_ASKED_TOKENS_MIN, "description": "The most that the answer may take."}
+_MAX_TOKENS = {"type": "integer", "minimum": MCP_ASKED_TOKENS_MIN, "description": "The result's token budget."}
 
 
 class ToolList(Mapping[str, Operation]):
-    """The tools of one client by `tool_name`. Looking one up imports only its module; all of them take 7 MB."""
+    """One client's tools by `tool_name`. A lookup imports only that tool's module, since all of them take 7 MB."""
 
     def __init__(self, settings: Settings, grant: Permissions) -> None:
         self._settings, self._grant = settings, grant
@@ -51,7 +51,7 @@ class ToolList(Mapping[str, Operation]):
     @cached_property
     def listed(self) -> ListToolsResult:
         """The result of `tools/list`."""
-        return ListToolsResult(tools=[described(operation, self._settings) for operation in self.values()])
+        return ListToolsResult(tools=[describe_tool(operation, self._settings) for operation in self.values()])
 
     @cached_property
     def without_output_schemas(self) -> ListToolsResult:
@@ -60,17 +60,17 @@ class ToolList(Mapping[str, Operation]):
 
 
 class ToolCatalog:
-    """What is offered to whom. There are few kinds of clients, and each one's offer is made once."""
+    """A cache of tool lists, with one for each combination of settings and permissions."""
 
     def __init__(self) -> None:
-        self._made: dict[object, ToolList] = {}
+        self._lists: dict[object, ToolList] = {}
 
     def offer(self, settings: Settings, grant: Permissions) -> ToolList:
-        """The tools of the chosen sets that a client with this grant may call."""
+        """Return the tools of the configured sets that a client with these permissions may call."""
         kind = (settings.mcp_tools, settings.mcp_tool_names, grant.scope, grant.reach == EVERYWHERE)
-        if (made := self._made.get(kind)) is None:
-            made = self._made[kind] = ToolList(settings, grant)
-        return made
+        if (tool_list := self._lists.get(kind)) is None:
+            tool_list = self._lists[kind] = ToolList(settings, grant)
+        return tool_list
 
 
 @cache
@@ -80,27 +80,27 @@ def _load_tool(tool_name: str) -> Operation:
 
 
 def find_unlisted(tool_name: str) -> Operation | None:
-    """A tool that can be called whichever sets are listed. Permission is checked when it runs."""
+    """Find a tool that can be called even if it is not listed. Permission is checked when it runs."""
     return _load_tool(tool_name) if tool_name in EARLIER_TOOLS else None
 
 
 def called_name(name: str) -> str:
-    """The `tool_name` of a call, in whichever form it came."""
+    """Return the `tool_name` for a name that may be dotted."""
     return name.replace(".", "_")
 
 
-def described(operation: Operation, settings: Settings) -> Tool:
-    """An operation as the tool list shows it."""
+def describe_tool(operation: Operation, settings: Settings) -> Tool:
+    """Return an operation's entry in the tool list."""
     assert operation.mcp is not None
-    assert len(operation.about) <= MCP_TEXT_CHARS_MAX, f"{operation.name} is described at too great length"
-    assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"{operation.name} has too long a name"
+    assert len(operation.about) <= MCP_TEXT_CHARS_MAX, f"the description of {operation.name} is too long"
+    assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"the name of {operation.name} is too long"
     reads = operation.effect == "read"
     text = TOOL_TEXTS.get(operation.tool_name)
     return Tool(
         name=listed_name(operation.tool_name, settings),
         title=operation.mcp.title,
         description=text.description if text else operation.about,
-        input_schema=_input_schema(json_schema.of_request(operation.request, operation.mcp.hidden), text),
+        input_schema=_build_input_schema(json_schema.of_request(operation.request, operation.mcp.hidden), text),
         output_schema=json_schema.of_response(operation.response),
         annotations=ToolAnnotations(
             title=operation.mcp.title,
@@ -113,9 +113,9 @@ def described(operation: Operation, settings: Settings) -> Tool:
     )
 
 
-def _input_schema(whole: json_schema.Schema, text: ToolText | None) -> json_schema.Schema:
-    schema = json_schema.for_hosts(whole)
+def _build_input_schema(full_schema: json_schema.Schema, text: ToolText | None) -> json_schema.Schema:
+    schema = json_schema.for_hosts(full_schema)
     if text is not None:
         schema = json_schema.shorten(schema, text.arguments)
-    # Some hosts refuse an object without properties, so such a tool lists the argument that all tools take.
+    # Some clients reject an object without properties, so list the argument that all tools accept.
     return schema if schema["properties"] else schema | {"properties": {"max_tokens": _MAX_TOKENS}}

@@ -1,1 +1,1 @@
-"""Results as models read them: compact text within a token budget, and the schemas of tools."""
+"""Output for models: compact text within a token budget, and the tools' schemas."""

@@ -1,4 +1,4 @@
-"""The hits of a search for a model, in a fixed number of characters: the best ones keep the most text."""
+"""Search hits as text for a model, within a character budget in which the best hits keep the most text."""
 
 from datetime import datetime
 from itertools import chain
@@ -11,27 +11,27 @@ from cortex.memory.recall import fact_lines
 from cortex.memory.recall.fact_lines import LineDefaults
 from cortex.memory.search.search import Hit
 
-# Ten hits take 2,200 characters at most, with what a client puts round them.
+# Ten hits take at most 2,200 characters, including what a client adds around them.
 CHARS_PER_HIT = 210
 
-# Brackets and objections are shortened before the texts get less than this on average.
+# Brackets and objections are shortened before the average text falls below this length.
 _TEXT_CHARS_WANTED = 90
-# Later facts are shortened before the texts get less than this.
+# Newer facts are shortened before the hits' texts fall below this length.
 _TEXT_CHARS_BESIDE_LATER = 60
 _TEXT_CHARS_MIN = 24
 _BEST_HITS = 3
 _SIMILAR_SHOWN = 2
 _LATER_CHARS = 200
 _BEFORE_MATCH_CHARS = 24
-_CUT_NOTE = "Texts with … are cut; show an id to read it whole."
+_CUT_NOTE = "Texts with … are cut; show an id to read all of it."
 
 
 def format_hits(hits: list[Hit], notes: list[str], now: datetime) -> list[str]:
-    """A heading, a line for each hit, and the notes. Explanations and context, if asked for, come on top."""
+    """Return a heading, a line per hit, and the notes. Explanations and context do not count toward the budget."""
     chars = CHARS_PER_HIT * max(len(hits), limits.TOP_K_DEFAULT)
     shown = len(hits)
     lines, excess = _write_lines(hits, notes, now, chars)
-    # Only where nearly every hit has long names and an objection.
+    # This happens only if nearly every hit has long names and an objection.
     while excess > 0 and shown > 1:
         shown = max(1, shown - 1 - excess // (2 * CHARS_PER_HIT))
         lines, excess = _write_lines(hits[:shown], [*notes, f"{shown} of {len(hits)} hits fit."], now, chars)
@@ -39,25 +39,27 @@ def format_hits(hits: list[Hit], notes: list[str], now: datetime) -> list[str]:
 
 
 def _write_lines(hits: list[Hit], notes: list[str], now: datetime, chars: int) -> tuple[list[str], int]:
-    """The lines, and by how much they exceed `chars` even in their shortest form."""
+    """Return the lines, and the number of characters by which even their shortest form exceeds `chars`."""
     defaults = fact_lines.find_defaults([hit.fact for hit in hits], now)
     heading = fact_lines.format_heading(defaults)
     room = chars - len("\n".join([heading, _CUT_NOTE, *notes]))
     quoted = [quote(hit.snippet) for hit in hits]
     lengths = [len(text) - len('""') for text in quoted]
     shortest = _fit_frames(hits, now, defaults, 0)
-    spare = room - sum(map(_frame_chars, shortest)) - sum(min(length, _TEXT_CHARS_BESIDE_LATER) for length in lengths)
+    spare = (
+        room - sum(map(_count_frame_chars, shortest)) - sum(min(length, _TEXT_CHARS_BESIDE_LATER) for length in lengths)
+    )
     later = _fit_later(hits, now, defaults, spare)
     room -= sum(len(line) + 1 for line in chain(*later))
     frames = _fit_frames(hits, now, defaults, room - sum(min(length, _TEXT_CHARS_WANTED) for length in lengths))
-    room -= sum(map(_frame_chars, frames))
+    room -= sum(map(_count_frame_chars, frames))
     shares = _share_room(lengths, room)
     lines = [heading]
     rows = zip(hits, frames, quoted, lengths, shares, later, strict=True)
     for hit, (bracket, objection), text, length, share, later_lines in rows:
         lines.append(f"- {bracket} {text if length == share else _quote_best_part(hit, share)}{objection}")
         lines += later_lines
-        lines += [f"  found by {reason.list}: place {reason.rank}, score {reason.score:g}" for reason in hit.explain]
+        lines += [f"  found by {reason.list}: rank {reason.rank}, score {reason.score:g}" for reason in hit.explain]
         lines += [f"  {fact_lines.format_line(turn, now, defaults)}" for turn in hit.context]
     if shares != lengths or any(hit.snippet != hit.fact.content for hit in hits):
         lines.append(_CUT_NOTE)
@@ -65,20 +67,23 @@ def _write_lines(hits: list[Hit], notes: list[str], now: datetime, chars: int) -
 
 
 def _fit_later(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[list[str]]:
-    """The lines of each hit's later facts. From the last hit on they are shortened until they fit."""
+    """Format each hit's newer facts, and shorten them from the last hit upward until they fit."""
     chars = [_LATER_CHARS] * len(hits)
 
     def write() -> list[list[str]]:
         printed = {hit.fact.id for hit in hits}
-        return [format_later(hit.later, now, defaults, printed, most) for hit, most in zip(hits, chars, strict=True)]
+        return [
+            format_later(hit.later, now, defaults, printed, max_chars)
+            for hit, max_chars in zip(hits, chars, strict=True)
+        ]
 
     lines = write()
     for shorter in (_TEXT_CHARS_WANTED, 0):
-        for place in reversed(range(not shorter, len(hits))):
+        for position in reversed(range(not shorter, len(hits))):
             if sum(len(line) + 1 for line in chain(*lines)) <= room:
                 return lines
-            if hits[place].later:
-                chars[place] = shorter
+            if hits[position].later:
+                chars[position] = shorter
                 lines = write()
     return lines
 
@@ -86,9 +91,9 @@ def _fit_later(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int
 def format_later(
     later: list[Fact], now: datetime, defaults: LineDefaults, printed: set[str], chars: int = _LATER_CHARS
 ) -> list[str]:
-    """The later facts of a fact. Those that are `printed` elsewhere are named by id; the others are added to it.
+    """Format a fact's newer facts. Those in `printed` are shown by id only, and the others are added to that set.
 
-    Each text gets `chars`. With 0, only the newest fact is shown, in its shortest form.
+    Each text gets `chars` characters. With 0, only the newest fact is shown, in its shortest form.
     """
     if not chars:
         return [_format_tersely(fact, printed) for fact in later[:1]]
@@ -110,47 +115,47 @@ def _format_tersely(later: Fact, printed: set[str]) -> str:
 
 
 def _fit_frames(hits: list[Hit], now: datetime, defaults: LineDefaults, room: int) -> list[tuple[str, str]]:
-    """What stands before and after each text. They are made terse from the last hit on, until they fit the room."""
+    """Return the parts before and after each text, shortened from the last hit upward until they fit."""
 
-    def frame(hit: Hit, *, terse: bool) -> tuple[str, str]:
+    def format_frame(hit: Hit, *, terse: bool) -> tuple[str, str]:
         similar = " ".join(map(short, hit.similar_to[:_SIMILAR_SHOWN]))
         bracket = fact_lines.format_bracket(hit.fact, now, defaults, similar and f"similar to {similar}", terse=terse)
         return bracket, fact_lines.format_objection(hit.fact.objection, terse=terse)
 
-    frames = [frame(hit, terse=False) for hit in hits]
-    excess = sum(map(_frame_chars, frames)) - room
+    frames = [format_frame(hit, terse=False) for hit in hits]
+    excess = sum(map(_count_frame_chars, frames)) - room
     for place in reversed(range(len(hits))):
         if excess <= 0:
             break
-        shorter = frame(hits[place], terse=True)
-        excess -= _frame_chars(frames[place]) - _frame_chars(shorter)
+        shorter = format_frame(hits[place], terse=True)
+        excess -= _count_frame_chars(frames[place]) - _count_frame_chars(shorter)
         frames[place] = shorter
     return frames
 
 
-def _frame_chars(frame: tuple[str, str]) -> int:
+def _count_frame_chars(frame: tuple[str, str]) -> int:
     return len('\n-  ""') + len(frame[0]) + len(frame[1])
 
 
 def _share_room(lengths: list[int], room: int) -> list[int]:
-    """How many characters each text gets: the best hits all of theirs if the rest stay readable, the rest alike."""
-    whole = 0
-    while whole < min(_BEST_HITS, len(lengths)):
-        if lengths[whole] + sum(min(length, _TEXT_CHARS_WANTED) for length in lengths[whole + 1 :]) > room:
+    """Divide the characters among the texts. The best hits stay uncut if the rest remain readable."""
+    uncut = 0
+    while uncut < min(_BEST_HITS, len(lengths)):
+        if lengths[uncut] + sum(min(length, _TEXT_CHARS_WANTED) for length in lengths[uncut + 1 :]) > room:
             break
-        room -= lengths[whole]
-        whole += 1
+        room -= lengths[uncut]
+        uncut += 1
     shares = list(lengths)
-    # The shortest first, so that what they leave goes to the longer ones.
-    rest = sorted(range(whole, len(lengths)), key=lengths.__getitem__)
-    for done, place in enumerate(rest):
-        shares[place] = min(lengths[place], max(_TEXT_CHARS_MIN, room // (len(rest) - done)))
-        room -= shares[place]
+    # Start with the shortest, so that their unused share goes to the longer ones.
+    rest = sorted(range(uncut, len(lengths)), key=lengths.__getitem__)
+    for done, position in enumerate(rest):
+        shares[position] = min(lengths[position], max(_TEXT_CHARS_MIN, room // (len(rest) - done)))
+        room -= shares[position]
     return shares
 
 
 def _quote_best_part(hit: Hit, chars: int) -> str:
-    """The part of a snippet that has most of the query's words; of equal ones the earliest."""
+    """Quote the earliest part of a snippet that has the most query words."""
     text = hit.snippet
 
     def count_words(start: int) -> int:

@@ -12,7 +12,7 @@ _ADVICE = "If its name was a guess, leave `project` out to use the current one."
 
 
 def describe_named_project(request: Struct, response: Struct) -> str | None:
-    """The notice if the project that a request names is new or gave no facts, and the budget has room for it."""
+    """Return the notice if the request's project is new or returned no facts, and the budget has room for it."""
     budget = getattr(request, "max_tokens", None) or MCP_ASKED_TOKENS_MIN
     if getattr(request, "project", None) in (None, USER) or budget < MCP_ASKED_TOKENS_MIN:
         return None

@@ -1,6 +1,6 @@
-"""What is said to people and not to models: of the admin key, and how to let a secret through or to join projects.
+"""Removal of advice that is for people only: about the admin key, allowing a secret, and joining projects.
 
-Whoever is judged does not vouch for itself; a model that has a shell could run the command that an answer names.
+A model with a shell could run any command that a response names, and so could vouch for itself.
 """
 
 import re
@@ -19,41 +19,41 @@ from cortex.votes import standing
 
 _V = TypeVar("_V", CountedVote, ShownVote)
 
-# Commands by which a person with the admin key decides.
+# The commands that need the admin key.
 _COMMANDS = re.compile(r"`cortex (?:agent|admin|resolve|vote-ledger (?:init|policy|confirm-clock|accept))\b")
 _LOG = "[0-9a-f]{16}-[0-9a-f]{16}"
 
 
-def response(found: Struct) -> Struct:
-    """A response with what a person can do in the place of the command."""
-    match found:
+def response(result: Struct) -> Struct:
+    """Replace the commands for vouching in a response with a note that a person can do it."""
+    match result:
         case CountedVote():
-            return _weighed(found)
+            return _redact_vote(result)
         case CountedVotes():
-            return structs.replace(found, votes=[_weighed(vote) for vote in found.votes])
+            return structs.replace(result, votes=[_redact_vote(vote) for vote in result.votes])
         case FactVotes() | FactView():
-            return structs.replace(found, votes=[_weighed(vote) for vote in found.votes])
+            return structs.replace(result, votes=[_redact_vote(vote) for vote in result.votes])
         case _:
-            return found
+            return result
 
 
-def _weighed(vote: _V) -> _V:
+def _redact_vote(vote: _V) -> _V:
     if vote.why_zero is None:
         return vote
     return structs.replace(vote, why_zero=vote.why_zero.replace(standing.VOUCHING, "a person can vouch for it"))
 
 
-def error(found: CortexError, settings: Settings) -> CortexError:
-    """An error without the command and without the path of the admin key."""
-    place = re.escape(str(settings.home / "admin")) + rf"[/\\]{_LOG}\.key"
+def error(failure: CortexError, settings: Settings) -> CortexError:
+    """Remove admin commands and the admin key's path from an error."""
+    key_path = re.escape(str(settings.home / "admin")) + rf"[/\\]{_LOG}\.key"
     if settings.admin_key is not None:
-        place += f"|{re.escape(str(settings.admin_key))}"
-    # What lies beside it, such as an older key, has the same beginning.
-    key = re.compile(rf"(?:{place})[.\w]*")
-    found.message = key.sub("the file of the admin key", found.message)
-    found.hint = key.sub("the file of the admin key", found.hint)
+        key_path += f"|{re.escape(str(settings.admin_key))}"
+    # Related files, such as an older key, have the same prefix.
+    key = re.compile(rf"(?:{key_path})[.\w]*")
+    failure.message = key.sub("the file of the admin key", failure.message)
+    failure.hint = key.sub("the file of the admin key", failure.hint)
     for words in (refuse_secrets.TO_ALLOW, projects.TO_JOIN):
-        found.hint = found.hint.replace(words, "")
-    if _COMMANDS.search(found.hint):
-        found.hint = "ask a person: it takes a command that is not for models"
-    return found
+        failure.hint = failure.hint.replace(words, "")
+    if _COMMANDS.search(failure.hint):
+        failure.hint = "ask a person: this needs a command that models must not run"
+    return failure

@@ -1,1 +1,1 @@
-"""The ways that MCP messages come in: stdio, HTTP, event streams, WebSocket."""
+"""The MCP transports: stdio, HTTP, server-sent events and WebSocket."""

@@ -1,4 +1,4 @@
-"""The MCP server of a node put together."""
+"""Assembly of a server's MCP application."""
 
 from cortex.app import App
 from cortex.errors import CortexError
@@ -11,13 +11,13 @@ from cortex.server.authentication import Authenticator
 
 
 def build_http_app(app: App, authenticator: Authenticator) -> McpHttpApp:
-    """Answers everybody who has a key."""
+    """Build the ASGI application that serves every client with an API key."""
     small = app.context.settings.edge_mode == "on"
-    return McpHttpApp(build(_session), ApiKeyAuthenticator(app, authenticator), small=small)
+    return McpHttpApp(build(_get_session), ApiKeyAuthenticator(app, authenticator), small=small)
 
 
-def _session(calling: Calling) -> ClientSession:
+def _get_session(calling: Calling) -> ClientSession:
     try:
         return incoming_of(calling).session
-    except CortexError as error:  # headers that name an agent or a project which the key does not let one be or see
+    except CortexError as error:  # the headers name an agent or a project that the API key does not allow
         raise protocol_error(error) from None

@@ -1,4 +1,4 @@
-"""Lines in and bytes out over file descriptors, with nothing buffered that another reader would miss."""
+"""Line input and byte output on file descriptors, without hidden buffers that another reader would miss."""
 
 import asyncio
 import os
@@ -14,40 +14,40 @@ from cortex.base import limits
 from cortex.errors import TooLarge
 
 _CHUNK_BYTES = 64 << 10
-# A pipe that is ready to be written to takes so much without waiting.
+# A writable pipe accepts this many bytes without blocking.
 _AT_ONCE_BYTES = getattr(select, "PIPE_BUF", 512)
 
 
 class LineSource(Protocol):
-    """Where the lines of a client come from."""
+    """A source of a client's lines."""
 
     def next(self) -> bytes | None:
-        """The next line that is not blank; None at the end. Raises TooLarge for one that is too long."""
+        """Return the next non-blank line, or None at the end. Raises TooLarge for a line that is too long."""
         ...
 
     def left(self, seconds: float) -> bool:
-        """Wait for so long, or until the client writes no more: whether that is so. Lines may still be there."""
+        """Wait up to `seconds` for the client to close its output, and return whether it did. Lines may remain."""
         ...
 
 
 class Lines:
-    """The lines of a descriptor, each at most `most` bytes long. What was read stays here until it is asked for."""
+    """A buffered reader of a descriptor's lines, each at most `max_bytes` long."""
 
-    def __init__(self, descriptor: int, most: int) -> None:
+    def __init__(self, descriptor: int, max_bytes: int) -> None:
         self._descriptor = descriptor
-        self._most = most
-        self._held = bytearray()
+        self._max_bytes = max_bytes
+        self._buffer = bytearray()
         self._ended = False
 
     def next(self) -> bytes | None:
-        """The next line that is not blank; None at the end. Raises TooLarge for a longer one, after skipping it."""
-        while (line := self._line()) is not None:
+        """Return the next non-blank line, or None at the end. Skip a line that is too long, and raise TooLarge."""
+        while (line := self._read_line()) is not None:
             if line.strip():
                 return line
         return None
 
     def left(self, seconds: float) -> bool:
-        if not hasattr(select, "poll"):  # Windows cannot tell without reading
+        if not hasattr(select, "poll"):  # Windows cannot detect this without reading
             time.sleep(seconds)
             return False
         poll = select.poll()
@@ -55,12 +55,12 @@ class Lines:
         return bool(poll.poll(seconds * 1000))
 
     def put_back(self, lines: list[bytes]) -> None:
-        """Have `lines` come next, as if they had not been read."""
-        self._held[:0] = b"".join(line + b"\n" for line in lines)
+        """Push `lines` back, so that they are read next."""
+        self._buffer[:0] = b"".join(line + b"\n" for line in lines)
 
     def wait(self, seconds: float) -> bool:
-        """Whether there is something to read, or the end, within so long; False where that cannot be told."""
-        if self._held or self._ended:
+        """Wait up to `seconds` for input or its end. Return False on a timeout or if the system cannot poll."""
+        if self._buffer or self._ended:
             return True
         if not hasattr(select, "poll"):
             return False
@@ -68,63 +68,62 @@ class Lines:
         poll.register(self._descriptor, select.POLLIN)
         return bool(poll.poll(seconds * 1000))
 
-    def _line(self) -> bytes | None:
+    def _read_line(self) -> bytes | None:
         size, searched = 0, 0
         while True:
-            end = self._held.find(b"\n", searched)
+            end = self._buffer.find(b"\n", searched)
             if end >= 0 or self._ended:
-                return self._take(end if end >= 0 else len(self._held), size)
-            if len(self._held) > self._most:
-                size += len(self._held)
-                self._held.clear()
-            searched = len(self._held)
+                return self._take(end if end >= 0 else len(self._buffer), size)
+            if len(self._buffer) > self._max_bytes:
+                size += len(self._buffer)
+                self._buffer.clear()
+            searched = len(self._buffer)
             chunk = os.read(self._descriptor, _CHUNK_BYTES)
             self._ended = not chunk
-            self._held += chunk
+            self._buffer += chunk
 
     def _take(self, end: int, skipped: int) -> bytes | None:
-        if self._ended and not self._held and not skipped:
+        if self._ended and not self._buffer and not skipped:
             return None
-        line = bytes(self._held[:end])
-        del self._held[: end + 1]
-        if skipped + len(line) > self._most:
-            raise TooLarge(f"the line has {skipped + len(line)} bytes", f"at most {self._most} are accepted")
+        line = bytes(self._buffer[:end])
+        del self._buffer[: end + 1]
+        if skipped + len(line) > self._max_bytes:
+            raise TooLarge(f"the line has {skipped + len(line)} bytes", f"at most {self._max_bytes} are accepted")
         return line
 
 
 class FdWriter:
-    """Writes to a descriptor in the order of the calls. A slow reader must not stop the loop, nor keep the process.
+    """An ordered writer to a descriptor. A slow reader neither blocks the event loop nor keeps the process alive.
 
-    So what may have to wait is written on a thread, a daemon. What surely fits is written at once: changing threads
-    takes longer than writing.
+    Writes that might block run on a daemon thread. Writes that surely fit happen at once, since switching threads takes
+    longer than writing.
     """
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self._waiting: queue.SimpleQueue[tuple[bytes, asyncio.Future[None]]] = queue.SimpleQueue()
-        # How many writes the thread has not finished.
-        self._left = 0
+        self._pending_writes = 0
         threading.Thread(target=self._run, name="cortex-mcp-out", daemon=True).start()
 
     async def write(self, data: bytes) -> None:
-        """Return when `data` is written; raises OSError when nobody reads any more."""
-        if not self._left and len(data) <= _AT_ONCE_BYTES and _has_room(self._descriptor):
+        """Write `data` completely. Raises OSError if the reader is gone."""
+        if not self._pending_writes and len(data) <= _AT_ONCE_BYTES and _has_room(self._descriptor):
             write_all(self._descriptor, data)
             return
         written = asyncio.get_running_loop().create_future()
-        self._left += 1
+        self._pending_writes += 1
         self._waiting.put((data, written))
         try:
             await asyncio.shield(written)
         finally:
             if written.done():
-                self._left -= 1
+                self._pending_writes -= 1
             else:
-                written.add_done_callback(self._finished)
+                written.add_done_callback(self._on_finished)
 
-    def _finished(self, written: "asyncio.Future[None]") -> None:
-        """Count a write whose caller did not wait for it."""
-        self._left -= 1
+    def _on_finished(self, written: "asyncio.Future[None]") -> None:
+        """Account for a finished write whose caller was cancelled."""
+        self._pending_writes -= 1
         written.exception()
 
     def _run(self) -> None:
@@ -136,13 +135,13 @@ class FdWriter:
             except OSError as error:
                 failure = error
             try:
-                written.get_loop().call_soon_threadsafe(_settle, written, failure)
+                written.get_loop().call_soon_threadsafe(_resolve_future, written, failure)
             except RuntimeError:
-                return  # the loop is closed: nobody waits
+                return  # the event loop is closed
 
 
 def _has_room(descriptor: int) -> bool:
-    """Whether _AT_ONCE_BYTES can be written without waiting; False where that cannot be told."""
+    """Check whether _AT_ONCE_BYTES can be written without blocking. Return False if the system cannot poll."""
     if not hasattr(select, "poll"):
         return False
     poll = select.poll()
@@ -151,17 +150,16 @@ def _has_room(descriptor: int) -> bool:
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """Write all of `data`."""
     view = memoryview(data)
     while view:
         view = view[os.write(descriptor, view) :]
 
 
 def claim_standard_streams() -> tuple[int, int]:
-    """Private descriptors of standard input and output.
+    """Return private copies of the standard input and output descriptors.
 
-    The numbers 0 and 1 then lead to the null device and to standard error, so that a stray print, or a child process,
-    can neither write into the protocol nor take lines from it.
+    Descriptors 0 and 1 then point to the null device and to standard error. A stray print or a child process can
+    therefore neither write into the protocol nor consume its lines.
     """
     incoming, outgoing = os.dup(0), os.dup(1)
     null = os.open(os.devnull, os.O_RDONLY)
@@ -173,11 +171,11 @@ def claim_standard_streams() -> tuple[int, int]:
 
 
 def end_without_reader(outgoing: int) -> None:
-    """End the process MCP_DRAIN_MS after the last reader of its answers went, even while it loads what it needs.
+    """Exit MCP_DRAIN_MS after the output's last reader has gone, even while the SDK is loading.
 
-    A client that only ends the input still reads, and gets what it asked for.
+    A client that closes only the input is still reading, and gets its responses.
     """
-    if not hasattr(select, "poll"):  # Windows tells of it when the next answer is written
+    if not hasattr(select, "poll"):  # on Windows, the next write fails instead
         return
 
     def watch() -> None:
@@ -191,13 +189,13 @@ def end_without_reader(outgoing: int) -> None:
 
 
 def end_on_signals() -> None:
-    """End at once when told to. For as long as nothing here has to be finished first."""
+    """Exit immediately on SIGTERM or SIGINT. This applies until there is work that must be finished first."""
     if threading.current_thread() is threading.main_thread():
         for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, lambda *_told: os._exit(0))
+            signal.signal(number, lambda *_args: os._exit(0))
 
 
-def _settle(written: asyncio.Future[None], failure: OSError | None) -> None:
+def _resolve_future(written: asyncio.Future[None], failure: OSError | None) -> None:
     if written.done():
         return
     if failure is None:

@@ -1,4 +1,4 @@
-"""MCP over a network: one ASGI application for every transport, each told by its path and its first request."""
+"""The ASGI application for all network transports of MCP, which are chosen by path and first request."""
 
 import asyncio
 import logging
@@ -27,7 +27,7 @@ logger = logging.getLogger("cortex.mcp.network")
 
 
 class McpHttpApp:
-    """Answers MCP clients at `/mcp` (streams and JSON over HTTP, and WebSockets), `/sse` and `/messages`."""
+    """The MCP endpoints: `/mcp` (Streamable HTTP and WebSocket), `/sse` and `/messages`."""
 
     def __init__(self, server: Server[Any], authenticator: McpAuthenticator, *, small: bool = False) -> None:
         self._server = server
@@ -39,36 +39,36 @@ class McpHttpApp:
         self._ready: asyncio.Future[tuple[HttpSessions, StreamableHTTPSessionManager, StreamableHTTPSessionManager]] = (
             asyncio.get_running_loop().create_future()
         )
-        # What the SDK opens has to be closed by the task that opened it.
-        self._living = asyncio.create_task(self._live())
+        # The SDK's contexts must be closed by the task that opened them.
+        self._lifespan_task = asyncio.create_task(self._run_lifespan())
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request, or hold one conversation."""
         try:
             incoming = self._authenticator.authenticate(scope)
             request_info(scope).key = incoming.key
             if scope["type"] == "websocket":
                 await self._sockets.serve(incoming, scope, receive, send)
             else:
-                await self._http(incoming, scope, receive, send)
+                await self._serve_http(incoming, scope, receive, send)
         except CortexError as error:
             request_info(scope).error = error.kind
-            await _refused(scope, receive, send, error)
+            await _send_refusal(scope, receive, send, error)
         except jsonrpc.NotAMessage as error:
             await http_body.answer(send, 400, jsonrpc.encode(error.answer))
         except http_body.ClientDisconnected:
             pass
 
     async def close(self) -> None:
-        """End every conversation."""
+        """Close every connection."""
         self._connections.end_all()
         self._closing.set()
-        await self._living
+        await self._lifespan_task
 
-    async def _live(self) -> None:
+    async def _run_lifespan(self) -> None:
         async with AsyncExitStack() as stack:
             state = await stack.enter_async_context(self._server.lifespan(self._server))
-            # For the version without sessions. To be ready for a stream costs as much as a search that was kept.
+            # Two managers for the stateless version. Preparing a stream costs as much as a cached search, so quick
+            # reads skip it.
             streaming, plain = (
                 StreamableHTTPSessionManager(
                     self._server, stateless=True, json_response=plain, max_request_body_size=limits.MCP_LINE_BYTES_MAX
@@ -81,18 +81,20 @@ class McpHttpApp:
             self._ready.set_result((sessions, streaming, plain))
             await self._closing.wait()
 
-    async def _http(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
-        place = scope["path"].rstrip("/").rpartition("/")[2]
+    async def _serve_http(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
+        route = scope["path"].rstrip("/").rpartition("/")[2]
         version = incoming.headers.get(VERSION)
         handshake = version is None or version.strip() in HANDSHAKE_PROTOCOL_VERSIONS
         if not handshake and SESSION in incoming.headers:
             # Without a session the SDK checks the header.
-            known = ", ".join(HANDSHAKE_PROTOCOL_VERSIONS)
-            raise Invalid(f"MCP-Protocol-Version is {str(version)[:40]!r}", f"in a session give one of {known}")
-        if place == "sse" and scope["method"] == "GET":
+            versions = ", ".join(HANDSHAKE_PROTOCOL_VERSIONS)
+            raise Invalid(
+                f"unsupported MCP-Protocol-Version {str(version)[:40]!r}", f"in a session, use one of {versions}"
+            )
+        if route == "sse" and scope["method"] == "GET":
             await self._streams.stream(incoming, scope, receive, send)
             return
-        if place == "messages":
+        if route == "messages":
             name = parse_qs(scope["query_string"].decode("latin-1")).get("session_id", [None])[-1]
             await self._streams.post(incoming, name, receive, send)
             return
@@ -100,15 +102,15 @@ class McpHttpApp:
         if handshake:
             await sessions.serve(incoming, scope, receive, send)
             return
-        with BodyBudget() as arriving:
-            body = await http_body.read(receive, arriving) if scope["method"] == "POST" else b""
+        with BodyBudget() as budget:
+            body = await http_body.read(receive, budget) if scope["method"] == "POST" else b""
             jsonrpc.check(body)
             name = incoming.headers.get("mcp-name", "").strip().replace(".", "_")
             quick = name in READING_TOOLS and b"progressToken" not in body
-            whole = replay_first({"type": "http.request", "body": body, "more_body": False}, receive)
-            await self._alone(plain if quick else streaming, incoming, scope, whole, send)
+            replayed = replay_first({"type": "http.request", "body": body, "more_body": False}, receive)
+            await self._serve_stateless(plain if quick else streaming, incoming, scope, replayed, send)
 
-    async def _alone(
+    async def _serve_stateless(
         self,
         modern: StreamableHTTPSessionManager,
         incoming: IncomingMessage,
@@ -116,8 +118,8 @@ class McpHttpApp:
         receive: Receive,
         send: Send,
     ) -> None:
-        """A request of the version without sessions. It may be one for a stream that stays open."""
-        # The SDK compares them with what the message says, and this server's parser leaves the spaces round them.
+        """Serve a request of the stateless version, which may open a long-lived stream."""
+        # The SDK compares header values with the message, and this server's parser does not trim their spaces.
         trimmed = [(name, value.strip(b" \t")) for name, value in scope["headers"]]
         scope = {**scope, "headers": trimmed, INCOMING: incoming}
         with anyio.CancelScope() as cancelling:
@@ -128,7 +130,7 @@ class McpHttpApp:
                 connection.leave()
 
 
-async def _refused(scope: Scope, receive: Receive, send: Send, error: CortexError) -> None:
+async def _send_refusal(scope: Scope, receive: Receive, send: Send, error: CortexError) -> None:
     if scope["type"] == "websocket":
         await receive()
         await send({"type": "websocket.close", "code": 1008, "reason": error.kind})

@@ -1,4 +1,4 @@
-"""Requests and answers over HTTP: bounded bodies, JSON, and streams of server-sent events."""
+"""HTTP requests and responses: size-limited bodies, JSON, and server-sent event streams."""
 
 import asyncio
 from collections.abc import Iterable, Iterator
@@ -11,9 +11,9 @@ from cortex.mcp import jsonrpc
 from cortex.server import problems
 from cortex.server.body_budget import BodyBudget
 
-# What waits for a client that does not read.
+# The most events that are queued for a client that is not reading.
 MCP_EVENTS_MAX = 256
-# On a stream something is said at least this often.
+# A stream sends a keep-alive comment at least this often.
 MCP_STREAM_PING_SECONDS = 15
 
 JSON = "application/json"
@@ -25,11 +25,11 @@ Headers = Iterable[tuple[bytes, bytes]]
 
 
 class ClientDisconnected(Exception):
-    """The client left before it had said all."""
+    """The client disconnected before sending its whole request."""
 
 
 async def read(receive: Receive, body: BodyBudget) -> bytes:
-    """The body of a request, which takes its room until it is answered. Raises TooLarge, Unavailable, Gone."""
+    """Read a request's body into its memory budget. Raises TooLarge, Unavailable or ClientDisconnected."""
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":
@@ -42,7 +42,7 @@ async def read(receive: Receive, body: BodyBudget) -> bytes:
 
 
 async def answer(send: Send, status: int, body: bytes = b"", headers: Headers = ()) -> None:
-    """Send a whole answer; a body is JSON."""
+    """Send a complete response. The body, if any, is JSON."""
     kind = [(b"content-type", JSON.encode())] if body else []
     length = (b"content-length", str(len(body)).encode())
     await send({"type": "http.response.start", "status": status, "headers": [*kind, length, *_ALWAYS, *headers]})
@@ -50,30 +50,30 @@ async def answer(send: Send, status: int, body: bytes = b"", headers: Headers = 
 
 
 async def refuse(send: Send, error: CortexError) -> None:
-    """Tell a client over HTTP why it is not served."""
+    """Send an error as an HTTP response."""
     headers = [(name.encode(), value.encode()) for name, value in problems.advice_headers(error).items()]
     await answer(send, problems.status_of(error), jsonrpc.encode(jsonrpc.refusal(error)), headers)
 
 
 class Outbox:
-    """What waits to be sent on one stream. Where a client reads too little, the oldest is dropped."""
+    """The queue of messages for one stream. If the client reads too slowly, the oldest is dropped."""
 
     def __init__(self) -> None:
         self._waiting: asyncio.Queue[jsonrpc.Outgoing | None] = asyncio.Queue(MCP_EVENTS_MAX)
 
     def put(self, message: jsonrpc.Outgoing | None) -> None:
-        """Have `message` sent; None ends the stream."""
+        """Queue `message`. None ends the stream."""
         if self._waiting.full():
             self._waiting.get_nowait()
         self._waiting.put_nowait(message)
 
     def take_unsent(self) -> list[jsonrpc.Outgoing]:
-        """Remove and return the messages that still wait."""
+        """Remove and return the queued messages."""
         waiting = [self._waiting.get_nowait() for _ in range(self._waiting.qsize())]
         return [message for message in waiting if message is not None]
 
     async def get(self, seconds: float) -> jsonrpc.Outgoing | None:
-        """The next message; None at the end. Raises TimeoutError where nothing comes for so long."""
+        """Return the next message, or None at the end. Raises TimeoutError after `seconds`."""
         if not self._waiting.empty():
             return self._waiting.get_nowait()
         async with asyncio.timeout(seconds):
@@ -81,16 +81,16 @@ class Outbox:
 
 
 class EventStream:
-    """An answer that is a stream of events. With `event_ids` a client can resume it."""
+    """A response that is a stream of events. With `event_ids`, a client can resume it."""
 
     def __init__(self, send: Send, receive: Receive, event_ids: Iterator[str] | None = None) -> None:
         self._event_ids = event_ids
         self._send = send
         self._receive = receive
-        self._leaving: asyncio.Task[None] | None = None
+        self._disconnect_watcher: asyncio.Task[None] | None = None
 
     async def begin(self, headers: Headers = ()) -> None:
-        """Send the head."""
+        """Send the response headers."""
         kind = (b"content-type", EVENTS.encode())
         buffering = (b"x-accel-buffering", b"no")
         await self._send(
@@ -98,22 +98,21 @@ class EventStream:
         )
 
     async def say(self, data: bytes, event: str = "message") -> None:
-        """Send one event."""
         event_id = b"" if self._event_ids is None else f"id: {next(self._event_ids)}\r\n".encode()
         await self._write(event_id + b"event: " + event.encode() + b"\r\ndata: " + data + b"\r\n\r\n")
 
     async def follow(self, outbox: Outbox, last: type | tuple[type, ...] = ()) -> bool:
-        """Send what comes until the end, or the first message of the type `last`. False where the client left."""
-        self._leaving = asyncio.ensure_future(self._left())
+        """Send messages until the end or the first of type `last`. Return False if the client disconnected."""
+        self._disconnect_watcher = asyncio.ensure_future(self._wait_for_disconnect())
         following = asyncio.ensure_future(self._follow(outbox, last))
         try:
-            await asyncio.wait({following, self._leaving}, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait({following, self._disconnect_watcher}, return_when=asyncio.FIRST_COMPLETED)
             if not following.done():
                 return False
             await following
         finally:
             following.cancel()
-            self._leaving.cancel()
+            self._disconnect_watcher.cancel()
         await self._send({"type": "http.response.body", "body": b"", "more_body": False})
         return True
 
@@ -130,7 +129,7 @@ class EventStream:
             if isinstance(message, last):
                 return
 
-    async def _left(self) -> None:
+    async def _wait_for_disconnect(self) -> None:
         while (await self._receive())["type"] != "http.disconnect":
             pass
 

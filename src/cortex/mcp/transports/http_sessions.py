@@ -1,7 +1,7 @@
-"""Streamable HTTP for the versions that begin with a handshake: sessions, each with requests and event streams.
+"""Streamable HTTP with sessions, for the protocol versions that begin with a handshake.
 
-A request is answered as plain JSON. It becomes a stream only where there is more to say than the answer, such as
-progress, or where the answer takes long. A stream that is cut does not cancel its call, and can be resumed.
+A response is plain JSON. It becomes a stream only if it is slow, or if other messages such as progress come first. A
+broken stream does not cancel its call, and can be resumed.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from cortex.mcp.transports.session_streams import CallStream, NotificationStream
 from cortex.server.body_budget import BodyBudget
 
 MCP_SESSION_IDLE_SECONDS = 1_800
-# An answer that takes longer becomes a stream.
+# A response that takes longer becomes a stream.
 MCP_STREAM_AFTER_SECONDS = 5
 
 SESSION = "mcp-session-id"
@@ -38,7 +38,7 @@ _EMPTY_EVENTS_VERSION = "2025-11-25"
 
 
 class HttpSession:
-    """One client: its channel to the server, and who waits for which answer."""
+    """One client's session: its channel to the server, and the streams of its pending requests."""
 
     def __init__(self, incoming: IncomingMessage) -> None:
         self.id = secrets.token_urlsafe(24)
@@ -49,19 +49,19 @@ class HttpSession:
         self._waiting: dict[RequestId, CallStream] = {}
 
     async def ask(self, request: JSONRPCRequest, incoming: IncomingMessage) -> CallStream:
-        """Hand over a request. Raises Conflict, and NotFound where the session has ended."""
+        """Submit a request. Raises Conflict for a reused id, and NotFound if the session has ended."""
         if request.id in self._waiting:
             raise jsonrpc.id_in_use(request.id)
         call = self._waiting[request.id] = CallStream()
         try:
-            await self.tell(request, incoming, partial(self._unanswered, request.id))
+            await self.tell(request, incoming, partial(self._on_unanswered, request.id))
         except BaseException:
             self._forget([request.id])
             raise
         return call
 
     async def ask_batch(self, batch: MessageBatch, incoming: IncomingMessage) -> CallStream | None:
-        """Hand over a batch; None where nothing in it gets an answer. Raises NotAMessage, NotFound."""
+        """Submit a batch. Return None if nothing in it needs a response. Raises NotAMessage or NotFound."""
         for request_id in self._waiting.keys() & batch.request_ids:
             batch.refuse(request_id, jsonrpc.id_in_use(request_id))
         call, request_ids = CallStream(), batch.request_ids
@@ -74,24 +74,24 @@ class HttpSession:
         try:
             await self.channel.feed_batch(batch, send, incoming.within(self.incoming))
         except (anyio.ClosedResourceError, anyio.BrokenResourceError):
-            raise _no_session(self.id) from None
+            raise _make_no_session_error(self.id) from None
         except BaseException:
             self._forget(request_ids)
             raise
         return call if request_ids or batch.answers else None
 
     async def tell(self, message: JSONRPCMessage, incoming: IncomingMessage, unanswered: Any = None) -> None:
-        """Hand over a message. Raises NotFound where the session has ended."""
+        """Submit a message. Raises NotFound if the session has ended."""
         metadata = ServerMessageMetadata(
             request_context=incoming.within(self.incoming), on_request_unanswered=unanswered
         )
         try:
             await self.channel.feed(message, metadata)
         except (anyio.ClosedResourceError, anyio.BrokenResourceError):
-            raise _no_session(self.id) from None
+            raise _make_no_session_error(self.id) from None
 
     def close(self) -> None:
-        """End the session: streams end, and whoever still waits is told."""
+        """Close the session and its streams, and wake the requests that are still waiting."""
         self.channel.close()
         self.incoming.leave()
         self.notifications.close()
@@ -113,12 +113,12 @@ class HttpSession:
         if stream is not None:
             stream.put(message)
 
-    async def _unanswered(self, request_id: RequestId) -> None:
+    async def _on_unanswered(self, request_id: RequestId) -> None:
         await self._deliver(SessionMessage(jsonrpc.cancellation(request_id)))
 
 
 class HttpSessions:
-    """All sessions of a node."""
+    """All the HTTP sessions of a server."""
 
     def __init__(
         self, server: Server[Any], state: Any, authenticator: McpAuthenticator, connections: OpenConnections
@@ -131,7 +131,7 @@ class HttpSessions:
         self._running: set[asyncio.Task[None]] = set()
 
     async def serve(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one HTTP request. Raises CortexError for one that is refused, NotAMessage."""
+        """Answer one HTTP request. Raises CortexError or NotAMessage if it is rejected."""
         match scope["method"]:
             case "POST":
                 await self._post(incoming, receive, send)
@@ -144,7 +144,7 @@ class HttpSessions:
                 await http_body.answer(send, 405, headers=[(b"allow", b"GET, POST, DELETE")])
 
     async def _post(self, incoming: IncomingMessage, receive: Receive, send: Send) -> None:
-        accepted = _accepted(incoming.headers)
+        accepted = _parse_accept(incoming.headers)
         if http_body.JSON not in accepted:
             await http_body.answer(send, 406)
             return
@@ -165,21 +165,21 @@ class HttpSessions:
         *,
         streams: bool,
     ) -> None:
-        """Hand one message or batch to its session, and answer it."""
+        """Submit one message or batch to its session, and send the response."""
         beginning = isinstance(message, JSONRPCRequest) and message.method == "initialize"
         session, connection = (
             self._begin(incoming) if beginning and SESSION not in incoming.headers else self._find(incoming)
         )
         with connection:
-            call = await _hand_over(session, message, incoming)
+            call = await _submit(session, message, incoming)
             if call is None:
                 await http_body.answer(send, 202)
                 return
             name, outbox = [(SESSION.encode(), session.id.encode())], call.outbox
-            first = await _first(outbox, streams=streams)
+            first = await _wait_for_first_message(outbox, streams=streams)
             if isinstance(first, jsonrpc.ANSWERS):
                 if beginning and isinstance(first, JSONRPCError):
-                    self._end(session)  # nothing began
+                    self._end(session)  # the handshake failed
                 await http_body.answer(send, 200, jsonrpc.encode(first), name)
                 return
             stream = EventStream(send, receive, session.resumable.add(call))
@@ -187,12 +187,12 @@ class HttpSessions:
             if first is not None:
                 await stream.say(jsonrpc.encode(first))
             elif incoming.headers.get(VERSION) == _EMPTY_EVENTS_VERSION:
-                await stream.say(b"")  # an id to resume by
+                await stream.say(b"")  # gives the client an event id to resume from
             await stream.follow(outbox, jsonrpc.ANSWERS)
 
     async def _listen(self, incoming: IncomingMessage, receive: Receive, send: Send) -> None:
-        """A stream of what the server says by itself, or with `Last-Event-ID` the rest of a call's stream."""
-        if http_body.EVENTS not in _accepted(incoming.headers):
+        """Stream the server's notifications or, with `Last-Event-ID`, the rest of a call's stream."""
+        if http_body.EVENTS not in _parse_accept(incoming.headers):
             await http_body.answer(send, 406)
             return
         session, connection = self._find(incoming)
@@ -222,14 +222,14 @@ class HttpSessions:
         return session, connection
 
     def _find(self, incoming: IncomingMessage) -> tuple[HttpSession, OpenConnection]:
-        """The session that a request names. One of another key is as one that is not there."""
+        """Find a request's session. A session of another API key is treated as missing."""
         name = incoming.headers.get(SESSION)
         if name is None:
-            raise Invalid("there is no session", f"send `initialize` first, then its {SESSION}")
-        found = self._open.get(name)
-        if found is None or found[0].incoming.key != incoming.key:
-            raise _no_session(name)
-        return found
+            raise Invalid("the request has no session id", f"send `initialize` first, then its {SESSION}")
+        entry = self._open.get(name)
+        if entry is None or entry[0].incoming.key != incoming.key:
+            raise _make_no_session_error(name)
+        return entry
 
     def _end(self, session: HttpSession) -> None:
         _session, connection = self._open.pop(session.id, (None, None))
@@ -238,10 +238,10 @@ class HttpSessions:
             session.close()
 
 
-async def _hand_over(
+async def _submit(
     session: HttpSession, sent: JSONRPCMessage | MessageBatch, incoming: IncomingMessage
 ) -> CallStream | None:
-    """Give a session what its client sent; None where that gets no answer."""
+    """Submit a message or batch to a session. Return None if it gets no response."""
     if isinstance(sent, MessageBatch):
         return await session.ask_batch(sent, incoming)
     if isinstance(sent, JSONRPCRequest):
@@ -250,8 +250,8 @@ async def _hand_over(
     return None
 
 
-async def _first(outbox: Outbox, *, streams: bool) -> jsonrpc.Outgoing | None:
-    """What is said first; None where that takes so long that a stream had better begin."""
+async def _wait_for_first_message(outbox: Outbox, *, streams: bool) -> jsonrpc.Outgoing | None:
+    """Return the first message, or None if it takes so long that a stream should begin."""
     while True:
         try:
             first = await outbox.get(MCP_STREAM_AFTER_SECONDS)
@@ -260,17 +260,17 @@ async def _first(outbox: Outbox, *, streams: bool) -> jsonrpc.Outgoing | None:
                 return None
             continue
         if first is None:
-            raise Unavailable("the session ended before the request was answered", "begin another")
+            raise Unavailable("the session ended before the request was answered", "start a new session")
         if streams or isinstance(first, jsonrpc.ANSWERS):
             return first
 
 
-def _accepted(headers: Mapping[str, str]) -> set[str]:
-    """Which of the two forms of an answer a client takes."""
+def _parse_accept(headers: Mapping[str, str]) -> set[str]:
+    """Return the response types that a client accepts: JSON, event streams or both."""
     kinds = {part.partition(";")[0].strip().lower() for part in headers.get("accept", "*/*").split(",")}
     takes = {http_body.JSON: {"application/*", "*/*"}, http_body.EVENTS: {"text/*", "*/*"}}
     return {kind for kind, wider in takes.items() if kinds & {kind, *wider}}
 
 
-def _no_session(name: str) -> CortexError:
-    return NotFound(f"there is no session {name[:64]!r}", "send `initialize` without one")
+def _make_no_session_error(name: str) -> CortexError:
+    return NotFound(f"unknown session {name[:64]!r}", "send `initialize` without a session id")

@@ -1,4 +1,4 @@
-"""MCP as a part of a node. Importing it costs nothing: the SDK takes half a second, and loads at the first request."""
+"""A server's MCP endpoints, which load the SDK at the first request because that takes half a second."""
 
 import asyncio
 import importlib
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Mcp:
-    """Answers `/mcp`, `/sse` and `/messages`. To be closed before the server stops, since conversations do not end."""
+    """The handler for `/mcp`, `/sse` and `/messages`. Close it before stopping the server, since streams stay open."""
 
     def __init__(self, app: App, authenticator: Authenticator) -> None:
         self._app = app
@@ -22,19 +22,18 @@ class Mcp:
         self._loading: asyncio.Task[McpHttpApp] | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Answer one request, or hold one conversation."""
         if self._loading is None:
             self._loading = asyncio.create_task(self._load())
         network = self._loading.result() if self._loading.done() else await asyncio.shield(self._loading)
         await network(scope, receive, send)
 
     async def close(self) -> None:
-        """End every conversation."""
+        """Close every connection."""
         if self._loading is not None:
             await (await self._loading).close()
 
     async def _load(self) -> "McpHttpApp":
-        # On a thread, so that others are answered meanwhile.
+        # Import in a thread, so that other requests are served meanwhile.
         build = await asyncio.to_thread(importlib.import_module, "cortex.mcp.transports.build")
         built: McpHttpApp = build.build_http_app(self._app, self._authenticator)
         return built

@@ -1,4 +1,4 @@
-"""One client of the SDK's server: its messages go in, what is said to it comes out, and both are bounded."""
+"""The bounded message channel between one client and the SDK's server."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -30,33 +30,33 @@ Deliver = Callable[[SessionMessage], Awaitable[None]]
 
 
 class Channel:
-    """A pair of streams for the SDK. `deliver` gets each message to the client, in order."""
+    """A pair of streams for the SDK. `deliver` sends each message to the client, in order."""
 
     def __init__(self, deliver: Deliver) -> None:
         self._send, self._receive = anyio.create_memory_object_stream[SessionMessage | Exception](0)
         self._deliver = deliver
         self._pending: set[RequestId] = set()
-        # For each unanswered request of a batch: what takes its answer.
+        # The collector for the response to each pending request of a batch.
         self._batched: dict[RequestId, Callable[[JSONRPCMessage], Awaitable[None]]] = {}
         self._takes_batches = False
         self._room = asyncio.Event()
         self._idle = asyncio.Event()
 
     async def run(self, server: Server[Any]) -> None:
-        """Serve until the channel is closed, in whichever form of the protocol the client begins with."""
-        await server.run(self._receive, _Outward(self), server.create_initialization_options())
+        """Serve until the channel is closed, in whichever protocol version the client starts with."""
+        await server.run(self._receive, _OutputStream(self), server.create_initialization_options())
 
     async def run_session(self, server: Server[Any], state: Any, session_id: str) -> None:
         """Serve a session that begins with a handshake, within the server's own lifespan."""
-        await serve_loop(server, self._receive, _Outward(self), lifespan_state=state, session_id=session_id)
+        await serve_loop(server, self._receive, _OutputStream(self), lifespan_state=state, session_id=session_id)
 
     async def feed(self, message: JSONRPCMessage, metadata: ServerMessageMetadata | None = None) -> None:
-        """Hand over what the client said.
+        """Submit a client's message.
 
-        Raises anyio.ClosedResourceError or BrokenResourceError where nobody serves any more.
+        Raises anyio.ClosedResourceError or BrokenResourceError if the server has stopped.
         """
         if isinstance(message, JSONRPCRequest):
-            # So many unanswered ones mean that the client does not read its answers; nor are its requests, then.
+            # This many pending requests mean that the client is not reading responses, so stop reading its requests.
             while len(self._pending) >= MCP_PENDING_MAX:
                 self._room.clear()
                 await self._room.wait()
@@ -64,17 +64,17 @@ class Channel:
             if message.method == "initialize":
                 self._takes_batches = (message.params or {}).get("protocolVersion") == BATCH_VERSION
         elif isinstance(message, JSONRPCNotification) and message.method == "notifications/cancelled":
-            self._settled((message.params or {}).get("requestId"))
+            self._mark_answered((message.params or {}).get("requestId"))
         await self._send.send(SessionMessage(message, metadata=metadata))
 
     async def feed_batch(self, batch: MessageBatch, send: SendAnswers, context: object = None) -> None:
-        """Hand over a batch. `send` gets all its answers at once, if it has any.
+        """Submit a batch. `send` gets all its responses at once, if it has any.
 
-        Raises NotAMessage in a version without batches, and what `feed` raises.
+        Raises NotAMessage in a protocol version without batches, and the errors of `feed`.
         """
         if not self._takes_batches:
             raise jsonrpc.NotAMessage(
-                INVALID_REQUEST, f"only version {BATCH_VERSION} has batches: send each message alone"
+                INVALID_REQUEST, f"only protocol version {BATCH_VERSION} supports batches: send each message separately"
             )
         for request_id in self._pending.union(self._batched).intersection(batch.request_ids):
             batch.refuse(request_id, jsonrpc.id_in_use(request_id))
@@ -95,26 +95,25 @@ class Channel:
             await send(batch.answers)
 
     async def drained(self) -> None:
-        """Wait until every request has its answer."""
+        """Wait until every request has been answered."""
         if self._pending:
             self._idle.clear()
             await self._idle.wait()
 
     def close(self) -> None:
-        """Nothing more comes from the client."""
+        """Close the channel for the client's messages."""
         self._send.close()
 
     async def say(self, item: SessionMessage) -> None:
-        """Tell the client what the server says."""
         message = item.message
         if not isinstance(message, JSONRPCResponse | JSONRPCError):
             await self._deliver(item)
             return
         collect = None if message.id is None else self._batched.pop(message.id, None)
         await (self._deliver(item) if collect is None else collect(message))
-        self._settled(message.id)
+        self._mark_answered(message.id)
 
-    def _settled(self, request_id: object) -> None:
+    def _mark_answered(self, request_id: object) -> None:
         if isinstance(request_id, int | str):
             self._pending.discard(request_id)
             self._room.set()
@@ -122,8 +121,8 @@ class Channel:
             self._idle.set()
 
 
-class _Outward:
-    """The stream that the SDK writes to. What it sends is delivered there and then, without a queue between."""
+class _OutputStream:
+    """The stream that the SDK writes to. Messages are delivered directly, without a queue."""
 
     def __init__(self, channel: Channel) -> None:
         self._channel = channel

@@ -9,28 +9,28 @@ from itertools import count
 from cortex.mcp import jsonrpc
 from cortex.mcp.transports.http_body import Outbox
 
-# Streams that only listen; one more ends the oldest.
+# The most notification streams. Opening another closes the oldest.
 MCP_LISTENERS_MAX = 16
-# Calls whose stream can be resumed, and for how long after the answer.
+# The most resumable calls, and the time for which a call can be resumed after its response.
 MCP_RESUMABLE_MAX = 32
 MCP_RESUME_SECONDS = 60
 
 
 class CallStream:
-    """What the server says about one request or batch, the answer last. It outlives the connection that asked."""
+    """The messages for one request or batch, ending with the response. It outlives the original connection."""
 
     def __init__(self) -> None:
         self.outbox = Outbox()
         self.answer: asyncio.Future[jsonrpc.Outgoing] = asyncio.get_running_loop().create_future()
 
     def put(self, message: jsonrpc.Outgoing) -> None:
-        """Send a message on the connection that reads this stream now."""
+        """Send a message on the connection that currently reads this stream."""
         self.outbox.put(message)
         if isinstance(message, jsonrpc.ANSWERS) and not self.answer.done():
             self.answer.set_result(message)
 
     def resume(self) -> Outbox:
-        """Move to another connection. The answer is sent again, since it may have gone into a dead one."""
+        """Move to another connection. The response is sent again, since it may have gone to a dead one."""
         self.outbox.put(None)
         self.outbox = Outbox()
         if self.answer.done():
@@ -39,13 +39,13 @@ class CallStream:
 
 
 class ResumableCalls:
-    """The newest calls that were answered by a stream, found by the id of any of its events."""
+    """The newest calls with a streamed response, each found by the id of any of its events."""
 
     def __init__(self) -> None:
         self._calls: dict[str, tuple[CallStream, Iterator[str]]] = {}
 
     def add(self, call: CallStream) -> Iterator[str]:
-        """Keep a call, and return the ids for its events."""
+        """Register a call, and return the ids for its events."""
         if len(self._calls) >= MCP_RESUMABLE_MAX:
             answered = (name for name, (kept, _) in self._calls.items() if kept.answer.done())
             del self._calls[next(answered, next(iter(self._calls)))]
@@ -57,7 +57,7 @@ class ResumableCalls:
         return event_ids
 
     def find(self, event_id: str) -> tuple[CallStream, Iterator[str]] | None:
-        """The call that an event belongs to, and the ids for its further events."""
+        """Return the call that an event belongs to, and the ids for its further events."""
         return self._calls.get(event_id.strip().partition("-")[0])
 
 
@@ -74,7 +74,7 @@ class NotificationStreams:
 
     @contextmanager
     def listen(self) -> Iterator[Outbox]:
-        """One more stream, for as long as the block lasts."""
+        """Open another stream for the duration of a block."""
         if len(self._open) >= MCP_LISTENERS_MAX:
             self._open.pop(0).put(None)
         outbox, self._backlog = self._backlog, Outbox()
@@ -88,6 +88,5 @@ class NotificationStreams:
                 self.put(message)
 
     def close(self) -> None:
-        """End every stream."""
         for outbox in self._open:
             outbox.put(None)

@@ -1,4 +1,4 @@
-"""The MCP server on standard input and output. Importing it costs nothing; the SDK loads after the first answer."""
+"""The MCP server on standard input and output. It is fast to import, and loads the SDK after the first response."""
 
 import importlib
 import os
@@ -19,20 +19,20 @@ from cortex.server import node_file
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
 
-# For how long a client may be quiet before the SDK is loaded, so that its first call does not wait for that.
+# The SDK is loaded once the client has been quiet for this long, so that its first call need not wait.
 MCP_QUIET_SECONDS = 1
 
 _INVALID_REQUEST = -32600
 
 
 def run(settings: Settings) -> int:
-    """Serve until the client goes; the exit code. Only protocol messages are written on standard output."""
+    """Serve until the client disconnects, and return the exit code. Standard output gets only protocol messages."""
     incoming, outgoing = claim_standard_streams()
     end_on_signals()
     end_without_reader(outgoing)
     lines = Lines(incoming, limits.MCP_LINE_BYTES_MAX)
     try:
-        first = _first(lines)
+        first = _read_first_line(lines)
         if first is None:
             return 0
         tool_sets = settings.mcp_tools
@@ -42,47 +42,49 @@ def run(settings: Settings) -> int:
         with _keep_code_worker(settings):
             _serve(settings, lines, outgoing, first, answered=answer is not None)
     except (KeyboardInterrupt, BrokenPipeError):
-        pass  # an interrupt, or a client that left: both mean to stop
+        pass  # an interrupt and a disconnected client both mean stop
     return 0
 
 
 def _keep_code_worker(settings: Settings) -> ExitStack:
-    """Keep the code worker from ending during an agent's session, in which perhaps only hooks use it."""
+    """Keep the code worker running during an agent session, in which only hooks may be using it."""
     lease = ExitStack()
     if "code" in settings.mcp_tools and settings.code_enabled == settings.code_worker == "on":
-        from cortex.code.worker.files import WorkerFiles  # other servers import nothing of code memory
+        from cortex.code.worker.files import WorkerFiles  # servers without code tools do not import code memory
         from cortex.code.worker.keeper import keep_worker
 
-        with suppress(OSError, Unavailable):  # where the folder cannot be written there is no worker to keep
+        with suppress(OSError, Unavailable):  # a read-only folder cannot have a worker
             lease.enter_context(keep_worker(WorkerFiles(settings.code_folder)))
     return lease
 
 
 def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, answered: bool) -> None:
-    """Serve by the node that the settings name, else by one that has the file open already, else by this process.
+    """Serve through the configured server, else through one that has the database open, else in this process.
 
-    Raises Unavailable where the node of the settings does not answer.
+    Raises Unavailable if the configured server does not respond.
     """
     source: LineSource = lines
 
-    def routes_here() -> bool:
-        """A client of a node routes each call itself once it has a private file, which a hook may create any time."""
+    def must_route_locally() -> bool:
+        """Check for a private database, which means routing each call here. A hook may create one at any time."""
         return settings.url is not None and settings.private_db.exists()
 
-    while not routes_here() and (there := _node(settings)) is not None:
+    while not must_route_locally() and (node := _find_node(settings)) is not None:
         proxy = importlib.import_module("cortex.mcp.transports.stdio_proxy")
-        connection = proxy.connection_to(there, settings, os.environ, source, initialize.client_name_in(first) or "")
+        connection = proxy.connection_to(node, settings, os.environ, source, initialize.client_name_in(first) or "")
         if connection is None:
             break
-        left = proxy.StdioProxy(source, outgoing, connection, routes_here).serve(first, answered=answered)
-        if left is None or (again := left.next()) is None:
+        remaining = proxy.StdioProxy(source, outgoing, connection, must_route_locally).serve(first, answered=answered)
+        if remaining is None or (next_line := remaining.next()) is None:
             return
-        # The node went away, and another one may be there already; or a private file has appeared.
-        source, first, answered = left, again, left.answered
-    if settings.url is not None and not routes_here():
+        # Either the server stopped and another may have started, or a private database was created.
+        source, first, answered = remaining, next_line, remaining.answered
+    if settings.url is not None and not must_route_locally():
         if source is not lines and source.left(0):
-            return  # the client went after the node: there is nobody to be told
-        raise Unavailable(f"the node at {settings.url} does not let this client in", "see that it runs, and its key")
+            return  # the client has disconnected too, so there is no one to report to
+        raise Unavailable(
+            f"cannot connect to the server at {settings.url}", "check that it is running and that the API key is valid"
+        )
     if source is lines and answered and not _answer_lists(settings, lines, outgoing, initialize.client_name_in(first)):
         return
     importlib.import_module("cortex.mcp.transports.stdio_local").serve(
@@ -91,9 +93,9 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
 
 
 def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: str | None) -> bool:
-    """Answer what a client lists at its start, until it asks for something else or is quiet. False where it went.
+    """Answer list requests until the client sends another request or is quiet. Return False if it disconnected.
 
-    What was not answered is in `lines` again, for the SDK. `client_name` is None in the stateless protocol.
+    Unanswered lines are put back for the SDK. `client_name` is None in the stateless protocol.
     """
     passed: list[bytes] = []
     while lines.wait(MCP_QUIET_SECONDS):
@@ -118,15 +120,15 @@ def _answer_lists(settings: Settings, lines: Lines, outgoing: int, client_name: 
     return True
 
 
-def _node(settings: Settings) -> NodeAddress | None:
+def _find_node(settings: Settings) -> NodeAddress | None:
     if settings.url is not None:
         return NodeAddress(settings.url.rstrip("/"), settings.key or "")
     return node_file.find_node(settings.db)
 
 
-def _first(lines: Lines) -> bytes | None:
+def _read_first_line(lines: Lines) -> bytes | None:
     while True:
         try:
             return lines.next()
         except TooLarge:
-            continue  # nobody has said yet that this is a conversation
+            continue  # no error response, since the session has not started yet

@@ -1,4 +1,4 @@
-"""One client on two descriptors, line by line; its end is the end of the process."""
+"""The line-based transport for one client on two descriptors. The process exits when the client disconnects."""
 
 import asyncio
 import contextlib
@@ -27,7 +27,7 @@ logger = logging.getLogger("cortex.mcp.transport")
 class Transport:
     """One client on two descriptors.
 
-    `opening` is a line that was read already; `answered` says that the client has its answer.
+    `opening` is a line that was already read. `answered` is true if the client already has the response to it.
     """
 
     def __init__(self, lines: LineSource, outgoing: int, opening: bytes, *, answered: bool) -> None:
@@ -37,17 +37,17 @@ class Transport:
         self._answered = answered
         self._loop = asyncio.get_running_loop()
         self._channel = Channel(self._deliver)
-        self._over = asyncio.Event()
+        self._finished = asyncio.Event()
         self._client_left = False
 
     async def serve(self, server: Server[Any]) -> None:
-        """Run `server` until the client goes or a signal comes."""
+        """Run `server` until the client disconnects or a signal arrives."""
         self._on_signals()
         threading.Thread(target=self._read, name="cortex-mcp-in", daemon=True).start()
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(self._close_at_end)
             await self._channel.run(server)
-            self._over.set()
+            self._finished.set()
 
     def _on_signals(self) -> None:
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -55,13 +55,13 @@ class Transport:
                 self._loop.add_signal_handler(number, self._end)
 
     def _end(self) -> None:
-        """Nobody listens any more. What is under way need not be waited for."""
+        """Stop without waiting for running calls, since the client is no longer reading."""
         self._client_left = True
-        self._over.set()
+        self._finished.set()
 
     async def _close_at_end(self) -> None:
-        await self._over.wait()
-        last_resort = threading.Timer(limits.MCP_EXIT_MS / 1000, _leave)
+        await self._finished.wait()
+        last_resort = threading.Timer(limits.MCP_EXIT_MS / 1000, _force_exit)
         last_resort.daemon = True
         last_resort.start()
         if not self._client_left:
@@ -70,13 +70,13 @@ class Transport:
         self._channel.close()
 
     def _read(self) -> None:
-        """On a thread of its own, which the end of the process ends: a read cannot be called off."""
+        """Read lines. This runs in a daemon thread, because a blocking read cannot be cancelled."""
         try:
             self._read_lines()
         finally:
-            # However it ended, without a reader the process has nothing left to do.
+            # However reading ended, the process has nothing left to do.
             with contextlib.suppress(RuntimeError):  # the loop is closed already
-                self._loop.call_soon_threadsafe(self._over.set)
+                self._loop.call_soon_threadsafe(self._finished.set)
 
     def _read_lines(self) -> None:
         going_on = self._post(self._feed(self._opening))
@@ -87,14 +87,14 @@ class Transport:
                 going_on = self._post(self._refuse(jsonrpc.NotAMessage(INVALID_REQUEST, str(error))))
                 continue
             except OSError as error:
-                logger.warning("standard input cannot be read: %s", error)
+                logger.warning("cannot read standard input: %s", error)
                 return
             if line is None:
                 return
             going_on = self._post(self._feed(line))
 
     def _post(self, work: Coroutine[Any, Any, None]) -> bool:
-        """Run `work` on the loop and wait for it. False when there is nobody to do it any more."""
+        """Run `work` on the event loop and wait for it. Return False if the loop or the server has stopped."""
         try:
             asyncio.run_coroutine_threadsafe(work, self._loop).result()
         except RuntimeError:
@@ -108,38 +108,42 @@ class Transport:
         try:
             sent = batches.read_message_or_batch(line)
             if isinstance(sent, batches.MessageBatch):
-                await self._channel.feed_batch(sent, self._written)
+                await self._channel.feed_batch(sent, self._write)
             else:
                 await self._channel.feed(sent)
         except jsonrpc.NotAMessage as error:
             await self._refuse(error)
 
     async def _refuse(self, error: jsonrpc.NotAMessage) -> None:
-        logger.warning("a line was refused: %s", error)
+        logger.warning("rejected a line: %s", error)
         await self._outlet.write(jsonrpc.encode(error.answer) + b"\n")
 
     async def _deliver(self, item: SessionMessage) -> None:
         message = item.message
-        if self._answered and isinstance(message, JSONRPCResponse | JSONRPCError) and self._is_to_opening(message):
+        if (
+            self._answered
+            and isinstance(message, JSONRPCResponse | JSONRPCError)
+            and self._is_reply_to_opening(message)
+        ):
             self._answered = False
             if isinstance(message, JSONRPCError):
-                logger.error("the client was welcomed, but the SDK refuses it: %s", message.error.message)
+                logger.error("the SDK rejected a handshake that was already accepted: %s", message.error.message)
             return
-        await self._written(message)
+        await self._write(message)
 
-    async def _written(self, message: jsonrpc.Outgoing) -> None:
+    async def _write(self, message: jsonrpc.Outgoing) -> None:
         try:
             await self._outlet.write(jsonrpc.encode(message) + b"\n")
         except OSError:
             self._end()
 
-    def _is_to_opening(self, answer: JSONRPCResponse | JSONRPCError) -> bool:
+    def _is_reply_to_opening(self, answer: JSONRPCResponse | JSONRPCError) -> bool:
         return bool(answer.id == json.loads(self._opening)["id"])
 
 
-def _leave() -> None:
-    """End a process that something keeps.
+def _force_exit() -> None:
+    """Exit a process that has not stopped in time.
 
-    The client is gone, and a database that is cut off here loses nothing that was confirmed.
+    The client is gone, and stopping the database here loses no confirmed write.
     """
     os._exit(0)

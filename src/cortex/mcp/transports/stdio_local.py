@@ -1,4 +1,4 @@
-"""A server of one client, which opens the file itself."""
+"""A single-client MCP server that opens the database itself."""
 
 import asyncio
 import gc
@@ -23,7 +23,7 @@ from cortex.settings import Settings
 
 
 def serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, *, answered: bool) -> None:
-    """Serve one client until it goes; `first` is its first line, `answered` whether it has its answer already."""
+    """Serve one client until it disconnects. `first` is its first line, which may already be `answered`."""
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="cortex mcp: %(levelname)s: %(message)s")
     share_resident_model()
     _tune_process()
@@ -31,11 +31,12 @@ def serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, *,
 
 
 def _tune_process() -> None:
-    """Keep the process small: a machine has one for each agent."""
+    """Keep the process small, since a machine runs one for each agent."""
     machine.save_memory(small=True)  # its threads are mostly idle, so they can share an arena
     if "OPENBLAS_NUM_THREADS" not in os.environ:
-        os.putenv("OPENBLAS_NUM_THREADS", "1")  # more would spin after each round of linking; children get `os.environ`
-    gc.freeze()  # the modules stay, and looking through them would stall calls at each full collection
+        # More threads would spin after each round of linking. Child processes get `os.environ`, which is unchanged.
+        os.putenv("OPENBLAS_NUM_THREADS", "1")
+    gc.freeze()  # Modules are never freed, and scanning them would stall calls at each full collection.
 
 
 async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: bytes, answered: bool) -> None:
@@ -45,7 +46,7 @@ async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: by
     try:
         with suppress(CortexError):  # the first call reports it
             if stat_or_none(settings.hub_file) is not None:
-                await file.app()  # a device catches up before it is asked anything
+                await file.app()  # a device syncs before its first call
         await transport.serve(build(lambda _calling: session))
     finally:
         session.close()

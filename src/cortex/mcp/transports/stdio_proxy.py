@@ -1,7 +1,7 @@
-"""A server of one client that opens no file: it passes messages on to the node that serves the file already.
+"""A single-client MCP server that forwards messages to the server that already has the database open.
 
-So several editors cost one embedder and one cache. Neither the SDK nor the database is loaded. When the node goes away
-the client keeps its server: whoever called this goes on with the file itself.
+Several editors therefore share one embedder and one cache, and this process loads neither the SDK nor the database. If
+the server stops, the client stays connected, and the caller continues by opening the database itself.
 """
 
 import queue
@@ -37,11 +37,11 @@ from cortex.server.headers import AGENT, FOLDER, PROJECT
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings, project_detection
 
-# How long a server that was started for one client waits for a node: the first one there waits until the SDK is loaded.
+# The time to wait for a server. Its first MCP client has to wait until it has loaded the SDK.
 MCP_ATTACH_SECONDS = 30
 MCP_ATTACH_PAUSE_SECONDS = 0.2
 
-# Requests that may be made again where nobody knows whether they were answered: they change nothing.
+# Requests that change nothing, so they can be repeated if their outcome is unknown.
 _REPEATABLE = ("tools/list", "resources/", "prompts/", "ping", "completion/", "logging/", "server/", "subscriptions/")
 _USES_FACTS = ("tools/call", "resources/read", "prompts/get")
 
@@ -49,7 +49,7 @@ _TOO_LONG = b'{"jsonrpc":"2.0","id":null,"error":{"code":-32600,"message":"the l
 
 
 class _Head(Struct, frozen=True):
-    """What says where a message belongs."""
+    """The fields that are needed to route a message."""
 
     id: str | int | None = None
     method: str | None = None
@@ -69,29 +69,29 @@ _decode_call = msgspec.json.Decoder(_Call).decode
 
 
 class HandedOverLines:
-    """The lines of a client that was served elsewhere before: first what has to be said again, then what comes.
+    """A client's lines after a hand-over: first those to replay, then the new ones.
 
-    `answered` says that the first of them has its answer.
+    `answered` is true if the first line has already been answered.
     """
 
     def __init__(
-        self, again: list[bytes], coming: "queue.SimpleQueue[bytes | None]", gone: threading.Event, *, answered: bool
+        self, replay: list[bytes], incoming: "queue.SimpleQueue[bytes | None]", gone: threading.Event, *, answered: bool
     ) -> None:
         self.answered = answered
         self._gone = gone
-        self._again = again
-        self._coming = coming
+        self._replay = replay
+        self._incoming = incoming
 
     def next(self) -> bytes | None:
-        """The next line; None at the end."""
-        return self._again.pop(0) if self._again else self._coming.get()
+        """Return the next line, or None at the end."""
+        return self._replay.pop(0) if self._replay else self._incoming.get()
 
     def left(self, seconds: float) -> bool:
         return self._gone.wait(seconds)
 
 
 class StdioProxy:
-    """One client on two descriptors, and a connection to the node. Once `must_leave`, the next call ends that."""
+    """A proxy between one client and a server. Once `must_leave` returns True, the next call disconnects the server."""
 
     def __init__(
         self,
@@ -107,36 +107,36 @@ class StdioProxy:
         self._lock = threading.Lock()
         self._connected = True
         self._client_left = False
-        # By id: the method and the line of each request that has no answer yet.
+        # The method and line of each pending request, by id.
         self._waiting: dict[str | int, tuple[str, bytes]] = {}
         self._greeting: list[bytes] = []
         self._later: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        # Set when the client writes no more, whoever serves it by then.
+        # Set when the client closes its output, even after a hand-over.
         self._gone = threading.Event()
 
     def serve(self, first: bytes, *, answered: bool) -> HandedOverLines | None:
-        """Pass messages on until the client goes (None) or the node does: then the lines that are left to serve."""
-        opening = _head(first).id if answered else None
-        self._pass_on(first)
+        """Forward messages. Return None when the client disconnects, or its remaining lines if the server does."""
+        opening = _read_head(first).id if answered else None
+        self._forward(first)
         threading.Thread(target=self._read, name="cortex-mcp-in", daemon=True).start()
         try:
             for text in self._connection:
                 answer = text.encode() if isinstance(text, str) else text
-                number = self._settle(answer)
+                number = self._mark_answered(answer)
                 if opening is not None and number == opening:
-                    opening = None  # the client has this one already
+                    opening = None  # the client already has this response
                 else:
                     write_all(self._outgoing, answer + b"\n")
                 if self._client_left and not self._waiting:
                     return None
         except WebSocketException:
-            pass  # as the end of the loop: the node is gone
+            pass  # the server is gone, as when the loop ends normally
         if opening is not None and not self._greeting:
-            self._settle(initialize.reply(opening))  # a `server/discover` that the client has its answer to
+            self._mark_answered(initialize.reply(opening))  # a `server/discover` that was already answered
         return None if self._client_left else self._hand_over(answered=answered)
 
     def _read(self) -> None:
-        """On a thread of its own, which the end of the process ends: a read cannot be called off."""
+        """Read lines. This runs in a daemon thread, because a blocking read cannot be cancelled."""
         while True:
             try:
                 line = self._lines.next()
@@ -147,11 +147,11 @@ class StdioProxy:
                 line = None
             if line is None:
                 break
-            self._pass_on(line)
+            self._forward(line)
         self._end()
 
     def _end(self) -> None:
-        """The client said its last. It gets the answers that it waits for, if they come soon."""
+        """Handle the end of the client's input. Pending responses are still delivered if they arrive soon."""
         with self._lock:
             connected, waiting = self._connected, bool(self._waiting)
             self._client_left = connected
@@ -166,8 +166,8 @@ class StdioProxy:
         with suppress(OSError):
             self._connection.socket.shutdown(socket.SHUT_RDWR)
 
-    def _pass_on(self, line: bytes) -> None:
-        messages = [(_head(message), message) for message in _messages(line)]
+    def _forward(self, line: bytes) -> None:
+        messages = [(_read_head(message), message) for message in _split_batch(line)]
         with self._lock:
             if self._connected and any(head.method in _USES_FACTS for head, _ in messages) and self._may_leave():
                 self._connected = False
@@ -180,75 +180,79 @@ class StdioProxy:
                     self._greeting.append(message)
                 if head.id is not None and head.method is not None:
                     self._waiting[head.id] = head.method, message
-        # What cannot be sent stays among what waits, and is seen to when the other thread finds the node gone.
+        # If sending fails, the request stays pending. The other thread handles it when it finds the server gone.
         with suppress(WebSocketException, OSError):
             self._connection.send(line, text=True)
 
     def _may_leave(self) -> bool:
-        """Not while a call is under way whose result would be lost."""
+        """Check whether to disconnect now. A pending call whose result would be lost prevents that."""
         return self._must_leave() and all(_is_repeatable(*request) for request in self._waiting.values())
 
-    def _settle(self, answer: bytes) -> str | int | None:
-        """Note which requests a line answers, and return the id of the first."""
-        numbers = [head.id for head in map(_head, _messages(answer)) if head.method is None and head.id is not None]
+    def _mark_answered(self, answer: bytes) -> str | int | None:
+        """Mark the requests that a line answers, and return the id of the first."""
+        numbers = [
+            head.id for head in map(_read_head, _split_batch(answer)) if head.method is None and head.id is not None
+        ]
         with self._lock:
             for number in numbers:
                 self._waiting.pop(number, None)
         return numbers[0] if numbers else None
 
     def _hand_over(self, *, answered: bool) -> HandedOverLines:
-        """What the next server has to hear. Calls under way are answered: whether they were done is not known."""
+        """Return the lines to replay to the next server. Pending writes get an error, as their outcome is unknown."""
         with self._lock:
             self._connected = False
-            again = list(self._greeting)
+            replay = list(self._greeting)
             for number, (method, line) in self._waiting.items():
                 if method == "initialize":
                     continue
                 if _is_repeatable(method, line):
-                    again.append(line)
+                    replay.append(line)
                 else:
-                    write_all(self._outgoing, _unknown(number) + b"\n")
-            begun = all(method != "initialize" for method, _ in self._waiting.values())
-        return HandedOverLines(again, self._later, self._gone, answered=bool(self._greeting) and (answered or begun))
+                    write_all(self._outgoing, _build_unknown_outcome(number) + b"\n")
+            is_initialized = all(method != "initialize" for method, _ in self._waiting.values())
+        return HandedOverLines(
+            replay, self._later, self._gone, answered=bool(self._greeting) and (answered or is_initialized)
+        )
 
 
-def connection_to(
-    there: NodeAddress, settings: Settings, environ: Mapping[str, str], client: LineSource, client_name: str = ""
+def connect_to_node(
+    node: NodeAddress, settings: Settings, environ: Mapping[str, str], client: LineSource, client_name: str = ""
 ) -> ClientConnection | None:
-    """A connection to a node, for a client that was started here; None where it does not answer."""
-    asked = {
+    """Connect to a server for a local client. Return None if it does not respond."""
+    query = {
         "tools": ",".join(settings.mcp_tools),
         "tool_names": settings.mcp_tool_names,
         "result_tokens": str(settings.mcp_result_tokens),
         "structured": settings.mcp_structured,
     }
-    headers = {"authorization": f"Bearer {there.secret}", CONNECTION_HEADER: format_header(identify_stdio())}
+    headers = {"authorization": f"Bearer {node.secret}", CONNECTION_HEADER: format_header(identify_stdio())}
     folder = client_folder(environ) or current_folder()
     if settings.project is not None or settings.url is not None:
-        # A node elsewhere cannot look into a folder of this machine.
+        # A remote server cannot inspect this machine's folders.
         project = settings.project or project_detection.detect(
             folder, home=project_detection.user_home(environ) or Path("/")
         )
         headers[PROJECT] = quote(project)
         headers |= former_projects_header(settings, folder)
-        # Nor can it see this machine's marks of --no-keep.
-        names = {name_client(settings.agent or client_name, given) for given in (client_name, "")}
+        # It cannot see this machine's --no-keep markers either.
+        names = {name_client(settings.agent or client_name, handshake_name) for handshake_name in (client_name, "")}
         if settings.url and not all(keeping.is_kept(ActivityRecord.locate(settings), one, project) for one in names):
             headers[KEEP_HEADER] = "off"
     if settings.url is None:
         headers[FOLDER] = quote(str(folder))
     if settings.agent is not None:
         headers[AGENT] = settings.agent
-    address = f"{there.url.replace('http', 'ws', 1)}/mcp?{urlencode(asked)}"
-    ends = time.monotonic() + MCP_ATTACH_SECONDS
-    while (connection := _connection(address, headers, settings)) is None:
-        # One that is named may be starting anew; one that was found by its file is there, or is not.
-        if settings.url is None or time.monotonic() > ends or client.left(MCP_ATTACH_PAUSE_SECONDS):
+    address = f"{node.url.replace('http', 'ws', 1)}/mcp?{urlencode(query)}"
+    deadline = time.monotonic() + MCP_ATTACH_SECONDS
+    while (connection := _try_connect(address, headers, settings)) is None:
+        # Retry only a configured server, which may be restarting.
+        if settings.url is None or time.monotonic() > deadline or client.left(MCP_ATTACH_PAUSE_SECONDS):
             return None
     return connection
 
 
-def _connection(address: str, headers: Mapping[str, str], settings: Settings) -> ClientConnection | None:
+def _try_connect(address: str, headers: Mapping[str, str], settings: Settings) -> ClientConnection | None:
     authorities = ssl_context(settings.url_ca) if address.lower().startswith("wss:") else None
     try:
         return connect(
@@ -257,7 +261,7 @@ def _connection(address: str, headers: Mapping[str, str], settings: Settings) ->
             additional_headers=headers,
             subprotocols=[Subprotocol("mcp")],
             compression=None,
-            # What never leaves the machine goes through no proxy.
+            # Local connections bypass proxies.
             proxy=None if settings.url is None or is_here(settings.url) else True,
             open_timeout=MCP_ATTACH_SECONDS,
             max_size=limits.MCP_LINE_BYTES_MAX,
@@ -266,8 +270,8 @@ def _connection(address: str, headers: Mapping[str, str], settings: Settings) ->
         return None
 
 
-def _messages(line: bytes) -> list[bytes]:
-    """The messages of a batch, else the line itself. After a hand-over each of them is answered alone."""
+def _split_batch(line: bytes) -> list[bytes]:
+    """Return the messages of a batch, or else the line itself. After a hand-over, each is answered separately."""
     try:
         parts = _decode_batch(line)
     except (msgspec.DecodeError, RecursionError):
@@ -275,26 +279,28 @@ def _messages(line: bytes) -> list[bytes]:
     return [bytes(part) for part in parts] if len(parts) <= limits.MCP_CALLS_MAX else [line]
 
 
-def _head(message: bytes) -> _Head:
+def _read_head(message: bytes) -> _Head:
     try:
         return _decode(message)
     except (msgspec.DecodeError, RecursionError):
-        return _Head()  # whoever gets it says what it makes of it
+        return _Head()  # the receiver reports the invalid message
 
 
 def _is_repeatable(method: str, line: bytes) -> bool:
-    return method.startswith(_REPEATABLE) or _tool(line) in READING_TOOLS
+    return method.startswith(_REPEATABLE) or _read_tool_name(line) in READING_TOOLS
 
 
-def _tool(line: bytes) -> str | None:
-    """The tool that a call names; None for any other message."""
+def _read_tool_name(line: bytes) -> str | None:
+    """Return the tool that a call names, or None for any other message."""
     try:
         return _decode_call(line).params.name.replace(".", "_")
     except msgspec.DecodeError:
         return None
 
 
-def _unknown(number: str | int) -> bytes:
-    said = "unavailable: the node went away during this call, and may have done it — look before you call again"
-    result = {"content": [{"type": "text", "text": said}], "isError": True, "resultType": "complete"}
+def _build_unknown_outcome(number: str | int) -> bytes:
+    message = (
+        "unavailable: the server stopped during this call, which may have taken effect — check before calling again"
+    )
+    result = {"content": [{"type": "text", "text": message}], "isError": True, "resultType": "complete"}
     return msgspec.json.encode({"jsonrpc": "2.0", "id": number, "result": result})

@@ -1,4 +1,4 @@
-"""Connections that carry a whole conversation: WebSocket, and the older pair of an event stream and posted messages."""
+"""The transports with one connection per session: WebSocket, and the older event stream with posted messages."""
 
 import asyncio
 import secrets
@@ -22,16 +22,16 @@ from cortex.mcp.transports.http_body import EventStream, Outbox
 from cortex.mcp.transports.sdk_stream import Channel
 from cortex.server.body_budget import BodyBudget
 
-# How long calls may go on after the event stream of their conversation was cut.
+# The time for which calls may continue after their event stream was cut.
 MCP_FINISH_SECONDS = 300
 
 _SUBPROTOCOL = "mcp"
-# Codes by which a WebSocket is closed: the server goes, the caller may not (any more), the message is too long.
+# WebSocket close codes: going away, policy violation, and message too big.
 _GOING, _REFUSED, _TOO_LONG = 1001, 1008, 1009
 
 
 class Conversation:
-    """A channel with the incoming message that the conversation began with."""
+    """A channel, and the incoming message that started it."""
 
     def __init__(self, incoming: IncomingMessage, send: Callable[[jsonrpc.Outgoing], Awaitable[None]]) -> None:
         self.incoming = incoming
@@ -39,11 +39,11 @@ class Conversation:
         self._channel = Channel(lambda item: send(item.message))
 
     async def run(self, server: Server[Any]) -> None:
-        """Serve until it is closed."""
+        """Serve until the channel is closed."""
         await self._channel.run(server)
 
     async def tell(self, message: JSONRPCMessage | MessageBatch, incoming: IncomingMessage) -> None:
-        """Hand over what the client said. Raises NotAMessage, and anyio's errors where nobody serves any more."""
+        """Submit a client's message. Raises NotAMessage, or anyio's stream errors if the server has stopped."""
         context = incoming.within(self.incoming)
         if isinstance(message, MessageBatch):
             await self._channel.feed_batch(message, self._send, context)
@@ -51,18 +51,17 @@ class Conversation:
             await self._channel.feed(message, ServerMessageMetadata(request_context=context))
 
     async def finish_calls(self) -> None:
-        """Wait for the calls under way, for MCP_FINISH_SECONDS at most."""
+        """Wait up to MCP_FINISH_SECONDS for the running calls."""
         with anyio.move_on_after(MCP_FINISH_SECONDS):
             await self._channel.drained()
 
     def close(self) -> None:
-        """Nothing more is taken."""
         self._channel.close()
         self.incoming.leave()
 
 
 class WebSocketTransport:
-    """MCP on WebSockets, one message of JSON-RPC in each text."""
+    """MCP over WebSocket, with one JSON-RPC message per frame."""
 
     def __init__(self, server: Server[Any], authenticator: McpAuthenticator, connections: OpenConnections) -> None:
         self._server = server
@@ -70,7 +69,7 @@ class WebSocketTransport:
         self._connections = connections
 
     async def serve(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
-        """Hold one conversation; its end cancels what is under way."""
+        """Serve one connection. Closing it cancels the running calls."""
         offered = _SUBPROTOCOL if _SUBPROTOCOL in scope.get("subprotocols", ()) else None
         closing: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
@@ -84,7 +83,7 @@ class WebSocketTransport:
 
         conversation = Conversation(incoming, deliver)
         connection = self._connections.begin(incoming, end)
-        await receive()  # the wish to connect, which is refused where nobody may begin
+        await receive()  # the connect event, read only after `begin` has accepted the connection
         serving = asyncio.ensure_future(conversation.run(self._server))
         reading = asyncio.ensure_future(self._read(conversation, receive, send))
         try:
@@ -103,7 +102,7 @@ class WebSocketTransport:
             await asyncio.wait({reading, serving})
 
     async def _read(self, conversation: Conversation, receive: Receive, send: Send) -> int | None:
-        """Take messages in until the client leaves (None), or may not send more (the code that says why)."""
+        """Read messages. Return None when the client disconnects, or a close code if it may send no more."""
         admit = partial(self._authenticator.reauthenticate, conversation.incoming)
         while (event := await receive())["type"] == "websocket.receive":
             data = event.get("bytes") or (event.get("text") or "").encode()
@@ -120,7 +119,7 @@ class WebSocketTransport:
             except CortexError as error:
                 if error.kind == "unauthenticated":
                     return _REFUSED
-                # Such as too many requests in a minute: this one is refused, and the conversation goes on.
+                # After an error such as a rate limit, only this message is rejected and the connection stays open.
                 refusal = batches.refuse_all(error, message)
                 await send({"type": "websocket.send", "text": jsonrpc.encode(refusal).decode()})
             except (anyio.ClosedResourceError, anyio.BrokenResourceError):
@@ -129,7 +128,7 @@ class WebSocketTransport:
 
 
 class SseTransport:
-    """The transport of 2024-11-05: a GET for the stream, whose first event names where messages are posted."""
+    """The transport of version 2024-11-05: a GET opens the stream, whose first event gives the URL to post to."""
 
     def __init__(self, server: Server[Any], authenticator: McpAuthenticator, connections: OpenConnections) -> None:
         self._authenticator = authenticator
@@ -138,7 +137,7 @@ class SseTransport:
         self._open: dict[str, Conversation] = {}
 
     async def stream(self, incoming: IncomingMessage, scope: Scope, receive: Receive, send: Send) -> None:
-        """Hold one conversation; calls under way go on when its stream is cut."""
+        """Serve one event stream. Running calls continue if it is cut."""
         outbox, name = Outbox(), secrets.token_urlsafe(24)
 
         async def deliver(message: jsonrpc.Outgoing) -> None:
@@ -157,8 +156,8 @@ class SseTransport:
         try:
             stream = EventStream(send, receive)
             await stream.begin()
-            beside = scope["path"].rstrip("/").rpartition("/")[0]
-            await stream.say(f"{beside}/messages?session_id={name}".encode(), "endpoint")
+            base_path = scope["path"].rstrip("/").rpartition("/")[0]
+            await stream.say(f"{base_path}/messages?session_id={name}".encode(), "endpoint")
             if not await stream.follow(outbox):
                 del self._open[name]
                 with finishing:
@@ -171,17 +170,17 @@ class SseTransport:
             await asyncio.wait({serving})
 
     async def post(self, incoming: IncomingMessage, name: str | None, receive: Receive, send: Send) -> None:
-        """Take in one message for an open stream. Raises CortexError for one that is refused, NotAMessage."""
+        """Accept one message for an open stream. Raises CortexError or NotAMessage if it is rejected."""
         if name is None:
-            raise Invalid("there is no session_id", "post to the address that the stream names")
+            raise Invalid("the URL has no session_id", "post to the URL in the stream's first event")
         conversation = self._open.get(name)
         if conversation is None or conversation.incoming.key != incoming.key:
-            raise NotFound(f"there is no stream {name[:64]!r}", "open one")
+            raise NotFound(f"unknown stream {name[:64]!r}", "open a new stream")
         try:
             with BodyBudget() as body:
                 message = batches.read_message_or_batch(await http_body.read(receive, body))
                 batches.apply_rate_limit(message, partial(self._authenticator.reauthenticate, incoming))
                 await conversation.tell(message, incoming)
         except (anyio.ClosedResourceError, anyio.BrokenResourceError):
-            raise NotFound(f"the stream {name[:64]!r} has ended", "open another") from None
+            raise NotFound(f"the stream {name[:64]!r} has ended", "open a new stream") from None
         await http_body.answer(send, 202)

@@ -1,1 +1,1 @@
-"""Turning texts into vectors: what an embedder is, the local model, an HTTP endpoint, and one for tests."""
+"""Text embedding: the embedder interface, the local model, an HTTP endpoint, and an embedder for tests."""

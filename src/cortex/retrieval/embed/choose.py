@@ -1,4 +1,4 @@
-"""Which embedder the settings choose, and whether it can be had. Imports what is heavy only to open one."""
+"""Selection of the configured embedder, and checks that it is available. Heavy imports wait until it is opened."""
 
 import importlib
 from collections.abc import Callable, Iterator
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from cortex.retrieval.embed.embedder import Embedder
     from cortex.retrieval.embed.reranker import Reranker
 
-# What a node needs with NumPy and onnxruntime, before any model.
+# The memory that a server needs with NumPy and onnxruntime, before loading any model.
 _RUNTIME_MEMORY_MB = 150
 
 _TRIAL = "memory"
@@ -26,35 +26,35 @@ _open_model: ModelSource = lambda _settings, folder, model: load_model(folder, m
 
 
 def embedder_name(settings: Settings) -> str | None:
-    """What the chosen embedder is called; None where there is none."""
+    """Return the configured embedder's name, or None if there is none."""
     return {"local": model_files.chosen_model(settings).version, "http": settings.embedder_model}.get(
         settings.embedder_kind
     )
 
 
 def why_unavailable(settings: Settings) -> str | None:
-    """None where an embedder can be opened, else why not, in one sentence. A glance: nothing is loaded or asked."""
+    """Return the reason that the embedder is unavailable, or None. This loads nothing and sends no request."""
     if settings.embedder_kind == "none":
-        return "no embedder is wanted (embedder.kind is none)"
+        return "embedding is turned off (embedder.kind is none)"
     if settings.embedder_kind == "http":
         missing = [key for key in ("url", "model") if getattr(settings, f"embedder_{key}") is None]
-        return f"embedder.kind is http, and embedder.{missing[0]} is not set" if missing else None
-    return why_unusable(settings, model_files.chosen_model(settings))
+        return f"embedder.kind is http, but embedder.{missing[0]} is not set" if missing else None
+    return explain_unusable(settings, model_files.chosen_model(settings))
 
 
-def why_unusable(settings: Settings, model: LocalModel) -> str | None:
-    """Why a local model cannot be loaded: it does not fit, or is not there. None where it can, at a glance."""
+def explain_unusable(settings: Settings, model: LocalModel) -> str | None:
+    """Return the reason that a local model cannot be loaded (too large or missing), or None. This is a quick check."""
     if (why := why_too_big(settings, model)) is not None:
         return why
     if not model_files.is_installed(model_files.model_folder(settings, model), model):
-        return f"the model {model.name} is not there, or not whole: {model.pull_hint}"
+        return f"the model {model.name} is missing or incomplete: {model.pull_hint}"
     return None
 
 
 def open_embedder(settings: Settings) -> "Embedder":
-    """The chosen embedder, loaded. Raises Unavailable where there is none, NotFound or Corrupt for the local model."""
+    """Load the configured embedder. Raises Unavailable if there is none, and NotFound or Corrupt for a bad model."""
     if settings.embedder_kind == "local":
-        return _local(settings)
+        return _open_local(settings)
     if (why := why_unavailable(settings)) is not None:
         raise Unavailable(why, "see docs/model.md")
     require_own_process()  # the resident process does not use the network
@@ -69,8 +69,8 @@ def open_embedder(settings: Settings) -> "Embedder":
 
 
 def open_reranker(settings: Settings) -> "Reranker":
-    """The reranker, loaded. Raises Unavailable where it is missing or does not fit, Corrupt where it was altered."""
-    if (why := why_unusable(settings, RERANKER)) is not None:
+    """Load the reranker. Raises Unavailable if it is missing or too large, and Corrupt if it was altered."""
+    if (why := explain_unusable(settings, RERANKER)) is not None:
         raise Unavailable(why)
     require_own_process()  # a second model would stay in the resident process
     with _explain_load_errors():
@@ -79,16 +79,18 @@ def open_reranker(settings: Settings) -> "Reranker":
 
 
 def why_too_big(settings: Settings, model: LocalModel) -> str | None:
-    """Why a model does not fit a small device; None where it does. The reranker has to fit beside the embedder."""
-    needed, most = _RUNTIME_MEMORY_MB + model.memory_mb, settings.max_memory_mb
+    """Return the reason that a model does not fit a small device, or None. The reranker must fit with the embedder."""
+    needed, limit_mb = _RUNTIME_MEMORY_MB + model.memory_mb, settings.max_memory_mb
     if model.reads_pairs and settings.embedder_kind == "local":
         needed += model_files.chosen_model(settings).memory_mb
-    if settings.edge_mode == "off" or most == 0 or most >= needed:
+    if settings.edge_mode == "off" or limit_mb == 0 or limit_mb >= needed:
         return None
-    return f"the {'reranker' if model.reads_pairs else 'local model'} needs {needed} MB, and max_memory_mb is {most}"
+    return (
+        f"the {'reranker' if model.reads_pairs else 'local model'} needs {needed} MB, but max_memory_mb is {limit_mb}"
+    )
 
 
-def _local(settings: Settings) -> "Embedder":
+def _open_local(settings: Settings) -> "Embedder":
     model = model_files.chosen_model(settings)
     if (why := why_too_big(settings, model)) is not None:
         raise Unavailable(why, "see docs/edge.md")
@@ -102,15 +104,15 @@ def load_model(folder: Path, model: LocalModel) -> "Embedder":
 
 
 def load_models_with(source: ModelSource) -> None:
-    """Choose where this process gets its local model from. By default it loads its own."""
+    """Set the source of this process's local model. By default it loads its own."""
     global _open_model  # noqa: PLW0603 - a property of the process, set once at its start
     _open_model = source
 
 
 def share_resident_model(*, may_start: bool = True) -> None:
-    """Let this process get its vectors from the resident process, where the settings allow one.
+    """Get this process's vectors from the resident process, if the settings allow one.
 
-    A process that nobody waits for must not start it: that would undo `cortex stop`.
+    A background process must pass `may_start=False`, since starting the resident process would undo `cortex stop`.
     """
 
     def open_shared(settings: Settings, folder: Path, model: LocalModel) -> "Embedder":
@@ -130,15 +132,15 @@ def _explain_load_errors() -> Iterator[None]:
         yield
     except CortexError:
         raise
-    except Exception as error:  # what runs the model is not ours: whoever wanted a vector is told
+    except Exception as error:  # third-party code runs the model, and may raise anything
         raise Unavailable(
-            f"the local model cannot be loaded ({type(error).__name__}: {error})",
+            f"cannot load the local model ({type(error).__name__}: {error})",
             "reinstall onnxruntime and tokenizers, or set embedder.kind",
         ) from error
 
 
 def try_embedder(settings: Settings) -> str | None:
-    """None where the chosen embedder gives a vector, else why not. Loads it, and asks one behind HTTP."""
+    """Load the embedder and embed a test text. Return the reason if that fails, or None."""
     if (why := why_unavailable(settings)) is not None:
         return why
     try:
