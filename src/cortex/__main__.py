@@ -8,15 +8,15 @@ TYPE_CHECKING = False  # only modules that Python has loaded by itself are impor
 if TYPE_CHECKING:
     from typing import NoReturn
 
-# What a command still needs once Python has started, with the pages of its libraries.
+# The memory that a command needs once Python has started, including its libraries.
 COMMAND_MEMORY_MB = 38
-# More objects than the modules of an everyday command create. It also bounds the garbage of a long import.
+# More objects than the modules of an everyday command create. It also limits the garbage of a long import.
 COLLECTED_AFTER_OBJECTS = 100_000
-# Commands that run until they are stopped, or nearly. They keep Python's settings of the garbage collector.
+# Long-running commands, which keep Python's default garbage collector settings.
 LONG_RUNNING = ("benchmark", "mcp start", "mirror follow", "review", "serve", "ui", "vfs watch", "witness serve")
 # Commands whose few matrix products gain nothing from threads.
 SINGLE_THREADED = ("hook-facts", "list", "recall", "revise", "search", "show", "status", "store")
-# The generated help is click's for a terminal of at least this width.
+# The pregenerated help matches click's output for a terminal of at least this width.
 HELP_COLUMNS = 80
 
 
@@ -33,7 +33,7 @@ def main() -> int:
             return 0
         _try_resident(sys.argv[1:])
         if sys.argv[1:2] == ["hook"] and sys.argv[2:] and not {"-h", "--help"} & {*sys.argv}:
-            _hook(sys.argv[2:])
+            _run_hook(sys.argv[2:])
         if os.environ.get("CORTEX_EDGE_MODE") == "on":
             _require_memory()
         _tune_process(sys.argv[1:])
@@ -71,7 +71,7 @@ def _print_generated_help() -> bool:
     except BrokenPipeError:
         raise
     except OSError:
-        return False  # the command line reports an output that cannot be written
+        return False  # the full command line reports the write error
     return True
 
 
@@ -88,7 +88,7 @@ def _count_columns() -> int:
 
 
 def _tune_process(arguments: list[str]) -> None:
-    """Turn off what only costs time in a command that ends soon."""
+    """Turn off features that only cost time in a short command."""
     if not names_command(arguments, LONG_RUNNING):
         _collect_rarely()
     if names_command(arguments, SINGLE_THREADED):
@@ -96,7 +96,7 @@ def _tune_process(arguments: list[str]) -> None:
 
 
 def names_command(arguments: list[str], commands: tuple[str, ...]) -> bool:
-    """Return whether the arguments name one of the commands. Global options may come before its words."""
+    """Check whether the arguments name one of the commands. Global options may come first."""
     words = [
         word
         for previous, word in zip(["", *arguments], arguments, strict=False)
@@ -106,23 +106,23 @@ def names_command(arguments: list[str], commands: tuple[str, ...]) -> bool:
 
 
 def _limit_blas_threads() -> None:
-    """NumPy's OpenBLAS starts a thread for each core, and each spins for tens of milliseconds before it sleeps."""
+    """Use one OpenBLAS thread. By default there is one per core, and each spins for tens of milliseconds."""
     if "OPENBLAS_NUM_THREADS" not in os.environ:
-        # Not in `os.environ`, from which the code worker and the user's own commands get their environment.
+        # Leave `os.environ` unchanged, because the code worker and the user's own commands inherit it.
         os.putenv("OPENBLAS_NUM_THREADS", "1")
 
 
 def _collect_rarely() -> None:
-    """Most objects of a short command belong to its modules. Looking for garbage in them takes a fifth of its time."""
+    """Collect garbage rarely. A short command's objects are mostly modules, and scanning them takes 20% of its time."""
     import atexit
 
     gc.set_threshold(COLLECTED_AFTER_OBJECTS)
-    atexit.register(gc.freeze)  # Python would look through all of them several times as it ends
+    atexit.register(gc.freeze)  # Python would scan all objects several times at exit
 
 
 def _require_memory() -> None:
-    """Exit as `unavailable` where loading the command line would stall the node in the same container."""
-    from cortex.base.system.process_memory import container_room_mb  # only a device waits for this import
+    """Exit as `unavailable` if loading the command line would starve the server in the same container of memory."""
+    from cortex.base.system.process_memory import container_room_mb  # only edge mode needs it
 
     room = container_room_mb()
     if room is not None and room < COMMAND_MEMORY_MB:
@@ -131,12 +131,12 @@ def _require_memory() -> None:
         sys.exit(3)
 
 
-def _hook(words: list[str]) -> "NoReturn":
-    """Answer a program that waits for it each time that a session starts: without what only longer lives need."""
+def _run_hook(words: list[str]) -> "NoReturn":
+    """Run a hook with minimal start-up work, because the client is waiting for it."""
     from types import SimpleNamespace
 
     gc.disable()
-    # msgspec would import it, and with it `inspect`: a tenth of the time that a hook takes. It can do without.
+    # msgspec would import this, and with it `inspect`, which is a tenth of a hook's time. msgspec works without it.
     sys.modules["typing_extensions"] = None  # type: ignore[assignment]
     if sys.platform == "linux":
         # msgspec imports `uuid`, which imports the slow `platform` only to ask for this name.

@@ -1,3 +1,3 @@
-"""The metrics under the name by which programs may know them: see `cortex.base.metrics`."""
+"""The public import path for the metrics in `cortex.base.metrics`."""
 
-from cortex.base.metrics import *  # noqa: F403 - all that stands there
+from cortex.base.metrics import *  # noqa: F403  # re-exports everything

@@ -97,29 +97,29 @@ SESSION_SECONDS = 12 * 3_600  #: Time until a dashboard sign-in expires.
 
 # The remaining limits are internal.
 SEQ_MAX = (1 << 53) - 1
-# What is looked through for secrets while others wait: a few milliseconds at worst.
+# The most text that is scanned for secrets while other work waits. It takes a few milliseconds at worst.
 SCREENED_AT_ONCE_BYTES = 8 << 10
-# Names of projects and agents in which none was found: the same few come with every fact.
+# The cache size for project and agent names that passed their checks. The same few come with every fact.
 CLEAN_NAMES_MAX = 256
 
 # Requests.
 SNIPPET_TEXT_CHARS_MAX = 4_000
 CURSOR_CHARS_MAX = 512
 
-# Finding by meaning.
+# Semantic search.
 LIST_DEPTH = 100
-# How many more of the nearest are kept with an answer, for when some of them go.
+# Extra nearest neighbors that are cached with a result, in case some of its facts are removed.
 LIST_SPARE = 20
 EMBED_BATCH = 32
-# A search stops counting the facts that wait for their vectors here.
+# A search stops counting unembedded facts at this number.
 PENDING_COUNTED_MAX = 5_000
 
-# For how long what may be down is left alone after several failures in a row.
+# The time for which a circuit breaker stays open after several consecutive failures.
 BREAKER_PAUSE_SECONDS = 5.0
 
-# An embedder behind HTTP.
+# The HTTP embedder.
 ENDPOINT_URL_CHARS_MAX = 2_048
-# A kept answer is looked at again where no more facts than this were added since.
+# A cached result is rechecked instead of discarded if at most this many facts were added since.
 ADDITIONS_MAX = 100
 EXTRACT_BATCH = 100
 EMBEDDER_PAUSE_SECONDS_MAX = 60
@@ -128,22 +128,22 @@ EMBEDDER_PAUSE_SECONDS_MAX = 60
 LIKENESS_BUCKET = 32
 LIKENESS_CANDIDATES = 12
 
-# The graph of entities. Those so many places apart in a fact are mentioned together.
+# In the entity graph, entities at most this many positions apart in a fact count as mentioned together.
 LINK_PLACES = 8
 
-# Among how many events of a restore those are looked for that it undid.
+# The most events that are searched to find the changes that a restore undid.
 RESTORE_EVENTS_MAX = 100_000
 
 # Import and export.
 IMPORT_BATCH_FACTS = 200
-# What is told of an earlier Cortex's file.
+# The most skipped records that are reported when importing a database of an earlier Cortex.
 IMPORT_OLD_SKIPS_MAX = 1_000
 
 # The ledger.
 VERIFY_CHUNK_LEAVES = 1 << 11
 TEXT_CHUNK_LEAVES = 1 << 10
 VERIFY_INLINE_LEAVES = 5_000
-# How much a finding tells of an error that nobody foresaw.
+# The characters of an unexpected error that a finding shows.
 FINDING_SAID_CHARS = 200
 LEDGER_BATCH_MAX = 10_000
 NODE_LEVEL_MIN = 8
@@ -151,30 +151,29 @@ NODE_LEVEL_MIN = 8
 NOTE_BYTES_MAX = 128 << 10
 PROOF_HASHES_MAX = 53
 TIMESTAMP_ROOTS_BYTES_MAX = 1 << 20
-# What is remembered of the logs of a database, in the person's folder.
+# The size of the file in the Cortex home that remembers the state of a database's logs.
 REMEMBERED_FILE_BYTES_MAX = 16 << 20
 
 # Witnesses.
 WITNESS_SAID_CHARS = 200
 WITNESS_PROOF_LINES_MAX = 63
 
-# How much a verification that nobody waits for stands back.
+# The niceness of background verification.
 WATCH_NICENESS = 10
 
 # Votes. Roots are over complete batches of votes.
 VOTE_BATCH_LEAVES = 1_000
 EVENT_TEXT_CHARS_MAX = 256
 
-# Keys of agents and the receipts that they keep. A receipt's line holds its leaf twice (as ballot and as text), a
-# promise and a proof.
+# Agents' vote receipts. A receipt's line holds its leaf twice (as ballot and as text), a promise and a proof.
 RECEIPT_LINE_BYTES_MAX = 1 << 20
-# How much of a file of receipts is held at a time while it is compared with the log.
+# The receipts that are held in memory at a time while they are compared with the log.
 RECEIPTS_PART = 1 << 10
 
-# A wall clock behind the file's last entry by no more than this still sees that entry as present.
+# If the wall clock is behind the database's last entry by at most this much, that entry still counts as current.
 CLOCK_STEP_SECONDS = 600
 
-# Each place that is changed takes a pass through the file, which may have come with cloned code.
+# The most edits to one client configuration. Each takes a pass through the file, which may have come with a clone.
 HOST_PLACES_MAX = 50
 
 # The MCP server.
@@ -194,22 +193,22 @@ PAGES_KIB = 16_000
 # API keys.
 KEY_USED_SECONDS = 60
 
-# The benchmark. The bytes are what the disk must have free for each fact.
+# Benchmarks. BENCH_FACT_BYTES is the free disk space that each fact needs.
 BENCH_FACTS_MAX = 1_000_000
 BENCH_PROBE_SECONDS = 900
 BENCH_DATA_BYTES_MAX = 256 << 20
 BENCH_FACT_BYTES = 4 << 10
-# How long a process that was measured has to end by itself.
+# The time that a measured process has to exit by itself.
 BENCH_STOP_SECONDS = 30
 
 assert QUEUE_OPS_MAX >= BATCH_OPS_MAX, "the queue must hold at least one full batch"
 assert BATCH_BYTES_MAX >= CONTENT_BYTES_MAX, "a batch must hold at least one full fact"
-assert IMPORT_BATCH_FACTS <= BATCH_FACTS_MAX, "an import batch is a batch"
+assert IMPORT_BATCH_FACTS <= BATCH_FACTS_MAX, "an import batch must be a valid batch"
 assert IMPORT_LINE_BYTES_MAX > CONTENT_BYTES_MAX, "a full fact fits a line"
 assert NOTE_BYTES_MAX + 64 * WITNESS_PROOF_LINES_MAX < WITNESS_BODY_BYTES_MAX, "a witness reads a full note and proof"
 assert RECEIPT_LINE_BYTES_MAX > 4 * (BUNDLE_LINE_BYTES_MAX + NOTE_BYTES_MAX), "a full receipt fits its line"
 assert 1 << PROOF_HASHES_MAX > SEQ_MAX, "a proof reaches every leaf that can be counted"
-assert MCP_DRAIN_MS < MCP_EXIT_MS, "calls under way are answered before the process is ended"
+assert MCP_DRAIN_MS < MCP_EXIT_MS, "running calls are answered before the process exits"
 
 # From this many items on, `status` and the start hook mention the review queue.
 REVIEW_MENTION_ITEMS = 5

@@ -1,7 +1,7 @@
-"""Every metric of a process, declared in one place and counted in plain numbers.
+"""All metrics of a process, declared in one place and counted as plain numbers.
 
-prometheus-client writes them down where somebody asks a node (`rest/metrics.py`). It does not count them: importing
-it takes longer than most commands do, and a number behind a lock is cheaper than its own on each request.
+prometheus-client only formats them when a server is scraped. It does not count them, because importing it takes longer
+than most commands, and a number behind a lock is cheaper on each request.
 """
 
 import threading
@@ -16,7 +16,7 @@ _changing = threading.Lock()
 
 
 class MetricValue:
-    """One number of a counter or gauge, for one set of labels' values."""
+    """The value of a counter or gauge for one set of label values."""
 
     __slots__ = ("_followed", "_value")
 
@@ -25,16 +25,15 @@ class MetricValue:
         self._followed: Callable[[], float] | None = None
 
     def inc(self, count: float = 1) -> None:
-        """Let it grow."""
         with _changing:
             self._value += count
 
     def set(self, value: float) -> None:
-        """Set it, which only gauges are."""
+        """Set the value of a gauge."""
         self._value = value
 
     def follow(self, read: Callable[[], float]) -> None:
-        """Let it be what `read` says, each time somebody asks."""
+        """Get the value by calling `read` whenever it is needed."""
         self._followed = read
 
     @property
@@ -43,7 +42,7 @@ class MetricValue:
 
 
 class Distribution:
-    """How many values fell below each of some bounds, and their sum."""
+    """A histogram: the number of values in each bucket, and their sum."""
 
     __slots__ = ("_bounds", "_counts", "_sum")
 
@@ -53,34 +52,33 @@ class Distribution:
         self._sum = 0.0
 
     def observe(self, value: float) -> None:
-        """Take one value in."""
         place = bisect_left(self._bounds, value)
         with _changing:
             self._counts[place] += 1
             self._sum += value
 
     def read(self) -> tuple[list[tuple[float, int]], float]:
-        """Each bound, the last being infinite, with how many values were not above it; and the sum of all."""
+        """Return each bound (the last is infinite) with its cumulative count, and the sum of all values."""
         with _changing:
             counts, total = list(self._counts), self._sum
-        below, found = 0, []
+        below, buckets = 0, []
         for bound, count in zip((*self._bounds, float("inf")), counts, strict=True):
             below += count
-            found.append((bound, below))
-        return found, total
+            buckets.append((bound, below))
+        return buckets, total
 
 
 def sum_counts(distributions: Iterable[Distribution]) -> dict[float, int]:
-    """How many values of all of them were not above each bound, the last being infinite."""
-    found: dict[float, int] = {}
-    for one in distributions:
-        for bound, count in one.read()[0]:
-            found[bound] = found.get(bound, 0) + count
-    return found
+    """Return the combined cumulative count of the distributions for each bound."""
+    totals: dict[float, int] = {}
+    for distribution in distributions:
+        for bound, count in distribution.read()[0]:
+            totals[bound] = totals.get(bound, 0) + count
+    return totals
 
 
 def quantile_bound(part: float, counts: Mapping[float, int]) -> float | None:
-    """The bound that such a part of the values did not exceed; None without any. `counts` as of `sum_counts`."""
+    """Return the bucket bound for the quantile `part`, or None without values. `counts` comes from `sum_counts`."""
     total = max(counts.values(), default=0)
     return next((bound for bound, count in sorted(counts.items()) if total and count >= part * total), None)
 
@@ -90,7 +88,7 @@ S = TypeVar("S", MetricValue, Distribution)
 
 @dataclass(frozen=True)
 class Metric(Generic[S]):
-    """A counter, which only grows, a gauge or a histogram. `series` go by the labels' values, in their order."""
+    """A counter, gauge or histogram. `series` is keyed by the label values, in order."""
 
     name: str
     kind: Literal["counter", "gauge", "histogram"]
@@ -100,52 +98,49 @@ class Metric(Generic[S]):
     series: dict[tuple[str, ...], S] = field(default_factory=dict)
 
     def labels(self, *values: str) -> S:
-        """The series of these labels' values. Whoever counts often asks once and keeps it.
+        """Return the series for these label values. Frequent callers should keep the result.
 
-        Beyond METRIC_SERIES_MAX of them, new ones are counted together, as "other".
+        Beyond METRIC_SERIES_MAX series, new ones are counted together as "other".
         """
-        found = self.series.get(values)
-        if found is not None:
-            return found
+        series = self.series.get(values)
+        if series is not None:
+            return series
         assert len(values) == len(self.label_names), f"{self.name} has the labels {self.label_names}"
         with _changing:
             if len(self.series) >= METRIC_SERIES_MAX:
                 values = ("other",) * len(values)
             return self.series.setdefault(values, self.new())
 
-    # What programs that read these figures by `cortex.telemetry` call.
+    # An alias for programs that use `cortex.telemetry`.
     of = labels
 
     def clear(self) -> None:
-        """Forget every series: what it told is not known now."""
+        """Remove every series, because their values are no longer known."""
         self.series.clear()
 
 
 METRICS: dict[str, Metric[MetricValue] | Metric[Distribution]] = {}
 
 
-def _declared(metric: Metric[S]) -> Metric[S]:
+def _register(metric: Metric[S]) -> Metric[S]:
     assert metric.name not in METRICS, f"{metric.name} is declared twice"
     METRICS[metric.name] = metric
     return metric
 
 
 def counter(name: str, about: str, *labels: str) -> Metric[MetricValue]:
-    """Declare a counter."""
-    return _declared(Metric(name, "counter", about, labels, MetricValue))
+    return _register(Metric(name, "counter", about, labels, MetricValue))
 
 
 def gauge(name: str, about: str, *labels: str) -> Metric[MetricValue]:
-    """Declare a gauge."""
-    return _declared(Metric(name, "gauge", about, labels, MetricValue))
+    return _register(Metric(name, "gauge", about, labels, MetricValue))
 
 
 def histogram(name: str, about: str, *labels: str, bounds: tuple[float, ...]) -> Metric[Distribution]:
-    """Declare a histogram."""
-    return _declared(Metric(name, "histogram", about, labels, lambda: Distribution(bounds)))
+    return _register(Metric(name, "histogram", about, labels, lambda: Distribution(bounds)))
 
 
-# Labels hold what we declare: routes as templates, kinds, codes. Never what a caller sent.
+# Label values are always fixed by Cortex, such as route templates, kinds and codes. They never contain a caller's data.
 _SECONDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
 
 BUILD = gauge("cortex_build_info", "Always 1. The labels give the versions in use.", "version", "python", "sqlite")

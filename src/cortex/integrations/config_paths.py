@@ -33,17 +33,17 @@ def this_machine() -> MachinePaths:
     return MachinePaths(home, project_detection.repository_root(folder, home=home) or folder, os.environ, sys.platform)
 
 
-def files_to_write(files: Files, scope: Scope, ground: MachinePaths) -> list[Path]:
+def files_to_write(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
     """Return each file whose folder exists, or else the first that applies to this machine."""
-    paths = all_files(files, scope, ground)
+    paths = all_files(files, scope, machine)
     return [path for path in paths if path.parent.is_dir()] or paths[:1]
 
 
-def all_files(files: Files, scope: Scope, ground: MachinePaths) -> list[Path]:
+def all_files(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
     """Return all the files that a client may read in a scope on this machine."""
     if scope == "project":
-        return [ground.project / name for name in files.project]
-    folders = client_folders.client_folders(ground.home, ground.environ, ground.system)
+        return [machine.project / name for name in files.project]
+    folders = client_folders.client_folders(machine.home, machine.environ, machine.system)
     paths = []
     for name in files.user:
         placeholder, _, rest = name.removeprefix("{").partition("}/")

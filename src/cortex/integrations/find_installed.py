@@ -83,13 +83,13 @@ class SkipReason(NamedTuple):
 Found: TypeAlias = TestableCommand | SkipReason | CortexError
 
 
-def find_installed(home: Path, ground: MachinePaths) -> list[tuple[InstalledEntry, Found]]:
+def find_installed(home: Path, machine: MachinePaths) -> list[tuple[InstalledEntry, Found]]:
     """Return the Cortex entries in the user and project files of all clients."""
     entries: dict[str, tuple[InstalledEntry, Found]] = {}
-    for link in _list_candidates(home, ground):
+    for link in _list_candidates(home, machine):
         try:
-            command = _read(link, ground)
-            access = None if command is None else _check_tools(link, home, ground)
+            command = _read(link, machine)
+            access = None if command is None else _check_tools(link, home, machine)
         except CortexError as error:
             # Report a damaged file only once, even if it has both the server and the hooks.
             entries.setdefault(error.message, (link, error))
@@ -99,29 +99,31 @@ def find_installed(home: Path, ground: MachinePaths) -> list[tuple[InstalledEntr
     return list(entries.values())
 
 
-def _check_tools(link: InstalledEntry, home: Path, ground: MachinePaths) -> AccessReport | None:
+def _check_tools(link: InstalledEntry, home: Path, machine: MachinePaths) -> AccessReport | None:
     """Check whether a server's tools are visible and allowed in the current project."""
     if link.kind != "server":
         return None
     text = reversible_edit.text_of(link.path) or ""
-    chosen = settings.load(flags={"home": str(home)}, environ=_filter_inherited_variables(ground), cwd=ground.project)
-    access = tool_access.read_access(link.host, "project", ground, chosen, text, {})
-    granted = tool_permissions.list_granted(link.host, link.scope, ground, home)
+    config = settings.load(
+        flags={"home": str(home)}, environ=_filter_inherited_variables(machine), cwd=machine.project
+    )
+    access = tool_access.read_access(link.host, "project", machine, config, text, {})
+    granted = tool_permissions.list_granted(link.host, link.scope, machine, home)
     is_own = link.remembered or link.scope == "user"
     return check_access(link.host, access, granted, link.mending.strip("`"), is_own=is_own)
 
 
-def _filter_inherited_variables(ground: MachinePaths) -> dict[str, str]:
-    return {name: value for name, value in ground.environ.items() if _INHERITED_VARIABLES.fullmatch(name)}
+def _filter_inherited_variables(machine: MachinePaths) -> dict[str, str]:
+    return {name: value for name, value in machine.environ.items() if _INHERITED_VARIABLES.fullmatch(name)}
 
 
-def _list_candidates(home: Path, ground: MachinePaths) -> list[InstalledEntry]:
+def _list_candidates(home: Path, machine: MachinePaths) -> list[InstalledEntry]:
     entries: dict[tuple[str, Path], InstalledEntry] = {}
     scopes: tuple[Scope, ...] = ("user", "project")
     for host in HOSTS:
         for scope in scopes:
-            server_paths = config_paths.all_files(host.servers.files, scope, ground)
-            hooks = [] if host.hooks is None else config_paths.all_files(host.hooks.files, scope, ground)
+            server_paths = config_paths.all_files(host.servers.files, scope, machine)
+            hooks = [] if host.hooks is None else config_paths.all_files(host.hooks.files, scope, machine)
             for path in server_paths:
                 # If the project is the home folder, its files may also be the user's.
                 entries.setdefault(
@@ -145,7 +147,7 @@ def _had_hooks(home: Path, path: Path) -> bool:
     return backup is not None and (backup.granted.has_hooks or not backup.granted.tools)
 
 
-def _read(link: InstalledEntry, ground: MachinePaths) -> TestableCommand | SkipReason | None:
+def _read(link: InstalledEntry, machine: MachinePaths) -> TestableCommand | SkipReason | None:
     """Return the Cortex command in a file, or None if none is expected there. Raises if the entry is broken."""
     try:
         text = reversible_edit.text_of(link.path, marked=link.host.marked)
@@ -156,10 +158,10 @@ def _read(link: InstalledEntry, ground: MachinePaths) -> TestableCommand | SkipR
     if not link.remembered and "cortex" not in (text or ""):
         return None
     with reversible_edit.name_file_in_errors(link.path):
-        return (_read_server if link.kind == "server" else _read_hooks)(link, text or "", ground)
+        return (_read_server if link.kind == "server" else _read_hooks)(link, text or "", machine)
 
 
-def _read_server(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCommand | SkipReason | None:
+def _read_server(link: InstalledEntry, text: str, machine: MachinePaths) -> TestableCommand | SkipReason | None:
     entry = mcp_entry.read_entry(link.host, text)
     if not mcp_entry.is_server(entry):
         if not link.remembered:
@@ -173,10 +175,10 @@ def _read_server(link: InstalledEntry, text: str, ground: MachinePaths) -> Testa
         name: value for name, value in members_of(members_of(entry).get("env")).items() if isinstance(value, str)
     }
     words = [str(word) for word in (members_of(entry).get("command", ""), *elements_of(members_of(entry).get("args")))]
-    return _parse_command(link, words, ["mcp", "start"], environment, ground)
+    return _parse_command(link, words, ["mcp", "start"], environment, machine)
 
 
-def _read_hooks(link: InstalledEntry, text: str, ground: MachinePaths) -> TestableCommand | SkipReason | None:
+def _read_hooks(link: InstalledEntry, text: str, machine: MachinePaths) -> TestableCommand | SkipReason | None:
     lines = hooks_entry.installed_commands(link.host, link.path, text)
     if not lines and not link.remembered:
         return None
@@ -190,7 +192,9 @@ def _read_hooks(link: InstalledEntry, text: str, ground: MachinePaths) -> Testab
     if any(events.action_for(event) not in newer for event in missing):
         raise _make_missing_error(link, f"the Cortex hook is missing for {', '.join(missing)}")
     event = next(event for event in link.host.events if events.action_for(event) == "recall")
-    command = _parse_command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, ground)
+    command = _parse_command(
+        link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, machine
+    )
     if missing and isinstance(command, TestableCommand):
         lacks_shell = any(events.action_for(event) == "shell" for event in missing)
         purpose = "saves uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
@@ -204,7 +208,11 @@ def _make_missing_error(link: InstalledEntry, message: str) -> NotFound:
 
 
 def _parse_command(
-    link: InstalledEntry, words: list[str], expected: list[str], environment: dict[str, str], ground: MachinePaths
+    link: InstalledEntry,
+    words: list[str],
+    expected: list[str],
+    environment: dict[str, str],
+    machine: MachinePaths,
 ) -> TestableCommand | SkipReason:
     """Return the command to test if it is certainly Cortex. Raises if its program or settings are invalid."""
     program = _extract_program(words)
@@ -218,10 +226,10 @@ def _parse_command(
         if words[0] != sys.executable:
             return SkipReason(f"{link.path} runs {words[0]}, and a project's files may come from an untrusted source")
         environment = {name: value for name, value in environment.items() if name.startswith("CORTEX_")}
-    environment = _filter_inherited_variables(ground) | environment
-    chosen = settings.load(flags=flags, environ=environment, cwd=ground.project)
+    environment = _filter_inherited_variables(machine) | environment
+    config = settings.load(flags=flags, environ=environment, cwd=machine.project)
     others = {name: value for name, value in environment.items() if not name.startswith("CORTEX_")}
-    return TestableCommand((*program, *arguments), others, chosen.url or str(chosen.db))
+    return TestableCommand((*program, *arguments), others, config.url or str(config.db))
 
 
 def _extract_program(words: list[str]) -> list[str]:

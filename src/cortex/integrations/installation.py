@@ -34,7 +34,7 @@ _Action: TypeAlias = Literal["put", "keep", "withdraw"]
 def install_edits(
     host: ClientProgram,
     scope: Scope,
-    ground: MachinePaths,
+    machine: MachinePaths,
     launch: LaunchCommand,
     *,
     hooks: bool,
@@ -59,11 +59,11 @@ def install_edits(
     wanted = {"server": True, "hooks": hooks, "rules": hooks, "skill": skill, "worktrees": launch.code}
     wanted["permissions"] = bool(grant.adding)
     withdrawn = {"hooks": remove_hooks, "rules": remove_hooks, "permissions": grant.withdraw and bool(grant.owned)}
-    parts = _list_parts(host, files_to_write, scope, ground, launch, grant)
+    parts = _list_parts(host, files_to_write, scope, machine, launch, grant)
     paths = dict.fromkeys(edit.path for part, edit in parts if wanted[part] or withdrawn.get(part))
     if scope == "project":
         for path in paths:
-            if not _is_inside(path, ground.project):
+            if not _is_inside(path, machine.project):
                 target = project_detection.resolve_path(path)
                 raise Forbidden(f"{path} is a link to {target}, outside the project", "remove the link first")
     actions: dict[str, _Action] = {part: "put" if is_wanted else "keep" for part, is_wanted in wanted.items()}
@@ -92,22 +92,22 @@ class InstalledState(NamedTuple):
     follows: bool = False
 
 
-def installed_state(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> InstalledState:
+def installed_state(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> InstalledState:
     passed_settings: dict[str, str] = {}
     commands: list[str] = []
     if host.hooks is not None:
-        for path, text in _read_trusted_files(host, host.hooks.files, scope, ground, home):
+        for path, text in _read_trusted_files(host, host.hooks.files, scope, machine, home):
             with suppress(Invalid):  # a damaged file is reported when it is about to be written
                 commands += hooks_entry.installed_commands(host, path, text).values()
     for command in commands:
         passed_settings |= mcp_entry.entry_settings(hooks_entry.split_words(command), {})
-    for _, text in _read_trusted_files(host, host.servers.files, scope, ground, home):
+    for _, text in _read_trusted_files(host, host.servers.files, scope, machine, home):
         with suppress(Invalid):
             entry = members_of(mcp_entry.read_entry(host, text))
             passed_settings |= mcp_entry.entry_settings(
                 map(str, elements_of(entry.get("args"))), members_of(entry.get("env"))
             )
-    is_foreign = not any(_is_trusted(path, scope, home) for path in all_files(host.servers.files, scope, ground))
+    is_foreign = not any(_is_trusted(path, scope, home) for path in all_files(host.servers.files, scope, machine))
     keeps = not any(NO_KEEP in hooks_entry.split_words(command) for command in commands)
     code = any(CODE in hooks_entry.split_words(command) for command in commands)
     follows = any(FOLLOW_MEMORY in hooks_entry.split_words(command) for command in commands)
@@ -115,10 +115,10 @@ def installed_state(host: ClientProgram, scope: Scope, ground: MachinePaths, hom
 
 
 def _read_trusted_files(
-    host: ClientProgram, files: Files, scope: Scope, ground: MachinePaths, home: Path
+    host: ClientProgram, files: Files, scope: Scope, machine: MachinePaths, home: Path
 ) -> Iterator[tuple[Path, str]]:
     """Yield the path and text of each file that is trusted and readable."""
-    for path in all_files(files, scope, ground):
+    for path in all_files(files, scope, machine):
         if _is_trusted(path, scope, home):
             with suppress(CortexError):
                 yield path, reversible_edit.text_of(path, marked=host.marked) or ""
@@ -137,7 +137,7 @@ def _is_inside(path: Path, project: Path) -> bool:
 def uninstall_edits(
     host: ClientProgram,
     scope: Scope | None,
-    ground: MachinePaths,
+    machine: MachinePaths,
     home: Path,
     launch: LaunchCommand,
     staying: Collection[str] = (),
@@ -148,29 +148,33 @@ def uninstall_edits(
     the project are skipped, since Cortex never wrote them. Parts that the clients in `staying` need are kept.
     """
     if scope is None:
-        edits = uninstall_edits(host, "user", ground, home, launch)
+        edits = uninstall_edits(host, "user", machine, home, launch)
         changed_files = file_backup.files_in_projects(home)
         for folder in dict.fromkeys(folder for path in changed_files for folder in path.parents):
-            project_edits = uninstall_edits(host, "project", ground._replace(project=folder), home, launch, staying)
+            project_edits = uninstall_edits(
+                host, "project", machine._replace(project=folder), home, launch, staying
+            )
             edits += [edit for edit in project_edits if project_detection.resolve_path(edit.path) in changed_files]
         return edits
     sharing = worktree_setup.COPYING_HOSTS if host.name in worktree_setup.COPYING_HOSTS else ()
     is_shared = any(
-        installed_state(clients.BY_NAME[name], scope, ground, home).code for name in sharing if name in staying
+        installed_state(clients.BY_NAME[name], scope, machine, home).code for name in sharing if name in staying
     )
-    granted = tool_permissions.list_granted(host, scope, ground, home)
-    grant = Grant(granted or (tool_access.ALLOWABLE_TOOLS if _has_lost_records(host, scope, ground, home) else ()))
-    all_parts = _list_parts(host, all_files, scope, ground, launch, grant)
+    granted = tool_permissions.list_granted(host, scope, machine, home)
+    grant = Grant(
+        granted or (tool_access.ALLOWABLE_TOOLS if _has_lost_records(host, scope, machine, home) else ())
+    )
+    all_parts = _list_parts(host, all_files, scope, machine, launch, grant)
     parts = [edit for part, edit in all_parts if part != "worktrees" or not is_shared]
     if scope == "project":
-        parts = [edit for edit in parts if _is_inside(edit.path, ground.project)]
+        parts = [edit for edit in parts if _is_inside(edit.path, machine.project)]
     paths = dict.fromkeys(edit.path for edit in reversed(parts))
     return [_combine_edits([(edit, "keep") for edit in parts if edit.path == path]) for path in paths]
 
 
-def _has_lost_records(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> bool:
+def _has_lost_records(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> bool:
     """Check whether `install` wrote the server's entry but its backup, which lists the allowed tools, is gone."""
-    for path in all_files(host.servers.files, scope, ground):
+    for path in all_files(host.servers.files, scope, machine):
         with suppress(CortexError):  # a damaged file is reported when it is about to be written
             entry = mcp_entry.read_entry(host, reversible_edit.text_of(path, marked=host.marked) or "")
             if mcp_entry.is_written_by_install(entry):
@@ -182,24 +186,27 @@ def _list_parts(
     host: ClientProgram,
     find: Callable[[Files, Scope, MachinePaths], list[Path]],
     scope: Scope,
-    ground: MachinePaths,
+    machine: MachinePaths,
     launch: LaunchCommand,
     grant: Grant,
 ) -> list[tuple[str, FileEdit]]:
     """List every possible part in the files that `find` returns, in the order of writing."""
     parts: list[tuple[str, FileEdit]] = []
-    parts += [("server", mcp_entry.server_edit(host, path, launch)) for path in find(host.servers.files, scope, ground)]
+    parts += [
+        ("server", mcp_entry.server_edit(host, path, launch)) for path in find(host.servers.files, scope, machine)
+    ]
     if host.hooks is not None:
         parts += [
-            ("hooks", hooks_entry.hooks_edit(host, path, launch)) for path in find(host.hooks.files, scope, ground)
+            ("hooks", hooks_entry.hooks_edit(host, path, launch))
+            for path in find(host.hooks.files, scope, machine)
         ]
     if host.approvals is not None and (grant.owned or grant.adding):
-        paths = find(host.approvals.files, scope, ground)
+        paths = find(host.approvals.files, scope, machine)
         parts += [("permissions", tool_permissions.permissions_edit(host, path, grant)) for path in paths]
-    parts += [("rules", rules_text.rules(path, code=launch.code)) for path in find(host.rules, scope, ground)]
-    parts += [("skill", rules_text.skill(path, code=launch.code)) for path in find(host.skills, scope, ground)]
+    parts += [("rules", rules_text.rules(path, code=launch.code)) for path in find(host.rules, scope, machine)]
+    parts += [("skill", rules_text.skill(path, code=launch.code)) for path in find(host.skills, scope, machine)]
     if scope == "project":
-        parts += [("worktrees", edit) for edit in worktree_setup.list_edits(host, ground.project)]
+        parts += [("worktrees", edit) for edit in worktree_setup.list_edits(host, machine.project)]
     return parts
 
 

@@ -71,7 +71,12 @@ class ToolAccess(NamedTuple):
 
 
 def read_access(
-    host: ClientProgram, scope: Scope, ground: MachinePaths, chosen: Settings, text: str, planned: Mapping[Path, str]
+    host: ClientProgram,
+    scope: Scope,
+    machine: MachinePaths,
+    config: Settings,
+    text: str,
+    planned: Mapping[Path, str],
 ) -> ToolAccess:
     """Determine the tool access for the server in the configuration `text`. Raises Invalid if it is damaged.
 
@@ -79,11 +84,11 @@ def read_access(
     of files that are about to change.
     """
     entry = mcp_entry.read_entry(host, text)
-    sets = mcp_entry.list_tool_sets(entry, chosen.mcp_tools)
-    is_dotted = (get_value(entry, ("env", "CORTEX_MCP_TOOL_NAMES")) or chosen.mcp_tool_names) == "dotted"
+    sets = mcp_entry.list_tool_sets(entry, config.mcp_tools)
+    is_dotted = (get_value(entry, ("env", "CORTEX_MCP_TOOL_NAMES")) or config.mcp_tool_names) == "dotted"
     names = [*(_MEMORY_TOOLS if sets != {"code"} else ()), *(_CODE_TOOLS if sets & {"code", "all"} else ())]
     tools = [f"cortex{'.' if is_dotted else '_'}{name}" for name in names]
-    documents = dict(_read_documents(host, scope, ground, planned))
+    documents = dict(_read_documents(host, scope, machine, planned))
     rules = {tool: _find_rule(host, tool, documents) for tool in tools}
     visibility = _read_visibility(host, members_of(entry), sets)
     other_names = mcp_entry.list_other_names(host, text)
@@ -120,7 +125,7 @@ def _read_visibility(host: ClientProgram, entry: dict[str, Json], sets: set[str]
 
 
 def _read_documents(
-    host: ClientProgram, scope: Scope, ground: MachinePaths, texts: Mapping[Path, str]
+    host: ClientProgram, scope: Scope, machine: MachinePaths, texts: Mapping[Path, str]
 ) -> Iterator[tuple[Path, Json]]:
     """Yield the parsed rule files, the user's first. Unreadable files are skipped, as the client skips them."""
     approvals = host.approvals
@@ -128,7 +133,10 @@ def _read_documents(
         return
     scopes: tuple[Scope, ...] = ("user", "project") if scope == "project" else ("user",)
     for each in scopes:
-        paths = [*all_files(approvals.other_files, each, ground), *all_files(approvals.files, each, ground)]
+        paths = [
+            *all_files(approvals.other_files, each, machine),
+            *all_files(approvals.files, each, machine),
+        ]
         if approvals.style == "policies" and each == "user":
             paths += sorted(paths[-1].parent.glob("*.toml"))
         for path in paths:

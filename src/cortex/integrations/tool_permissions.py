@@ -42,9 +42,9 @@ class Grant(NamedTuple):
 NO_GRANT = Grant()
 
 
-def list_granted(host: ClientProgram, scope: Scope, ground: MachinePaths, home: Path) -> tuple[str, ...]:
+def list_granted(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> tuple[str, ...]:
     """Return the tools that `cortex install` allowed for a client."""
-    paths = [] if host.approvals is None else all_files(host.approvals.files, scope, ground)
+    paths = [] if host.approvals is None else all_files(host.approvals.files, scope, machine)
     backups = [file_backup.load(home, project_detection.resolve_path(path)) for path in paths]
     return tuple(tool for backup in backups if backup is not None for tool in backup.granted.tools)
 

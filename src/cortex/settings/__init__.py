@@ -1,4 +1,4 @@
-"""One frozen `Settings`, from files, environment and flags, and the project that a folder belongs to."""
+"""The frozen `Settings`, read from files, environment and flags, and detection of a folder's project."""
 
 from cortex.settings.settings import CONFIG_FILE, REPOSITORY_FILE, Loaded, default_project, home, load, resolve
 from cortex.settings.table import ENVIRONMENT_PREFIX, SETTINGS, Setting, Settings

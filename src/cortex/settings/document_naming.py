@@ -1,8 +1,8 @@
-"""What documents are called in the keys and sources of their sections, `name#heading`, and where they lie.
+"""The names of imported documents, as used in the fact keys and sources of their sections (`name#heading`).
 
-A file goes by its path in its repository, in another project than that one's with its name before it:
-`owner/repo:AGENTS.md`. Outside repositories it goes by its path in the folder that is the project, or else by its whole
-path. What lies in a home begins with `~/`, and in a memory that others use too with whose it is:
+A file is named by its path in its repository. If it is imported into a different project, the repository's project
+comes first: `owner/repo:AGENTS.md`. Outside repositories, the name is the path in the project's folder, or else the
+absolute path. A path in a home folder begins with `~/`, and in a shared memory also with its owner:
 `ann@laptop:~/.claude/CLAUDE.md`.
 """
 
@@ -18,10 +18,10 @@ _NOT_PLAIN = re.compile(r"[^\w.-]+")
 
 
 class NamingContext(Struct, frozen=True, kw_only=True):
-    """Where somebody stands who names files: the folder and the root round it, the home, the project they go to.
+    """The context for naming files: the working directory, its root, the home folder and the target project.
 
-    There is no `root` in a home or at the top of a disk, where nothing is one project; `own` is the project that a root
-    is by itself. `whose` stands before what lies outside of repositories, where that is needed.
+    `root` is None in a home folder or at the top of a disk. `own` is the project that the root itself belongs to.
+    `whose` is the owner prefix for files outside repositories, if one is needed.
     """
 
     folder: Path
@@ -33,7 +33,7 @@ class NamingContext(Struct, frozen=True, kw_only=True):
 
 
 def naming_context(folder: Path, project: str, *, shared: bool) -> NamingContext:
-    """Who works on `project` in `folder`. In a `shared` memory a home is one of many."""
+    """Return the context for `project` in `folder`. In a `shared` memory, home paths get an owner prefix."""
     home, folder = (
         project_detection.resolve_path(project_detection.user_home() or Path("/")),
         project_detection.resolve_path(folder),
@@ -50,48 +50,48 @@ def naming_context(folder: Path, project: str, *, shared: bool) -> NamingContext
     )
 
 
-def document_name(path: Path, here: NamingContext) -> str:
-    """What a file is called, from whichever folder it is imported. Two READMEs are two documents."""
+def document_name(path: Path, context: NamingContext) -> str:
+    """Return a file's document name, which is the same from any working directory. Two READMEs get two names."""
     path = project_detection.resolve_path(path)
-    return folder_prefixes(path.parent, here)[0] + escape_name(path.name)
+    return folder_prefixes(path.parent, context)[0] + escape_name(path.name)
 
 
 def folder_prefixes(folder: Path, here: NamingContext) -> list[str]:
-    """How the names of the files in a resolved folder begin, and after that how they began in earlier versions.
+    """Return the name prefix for the files in a resolved folder, followed by the prefixes of earlier versions.
 
-    Those named a file outside repositories after the folder from which it was imported.
+    Earlier versions named a file outside repositories after the folder from which it was imported.
     """
     root = project_detection.repository_root(folder, home=here.home)
     if root is not None:
-        return [project_prefix(root, here) + _path_below(root, folder)]
+        return [project_prefix(root, here) + _format_relative_path(root, folder)]
     if here.home.parent != here.home and folder.is_relative_to(here.home):
-        prefixes = [f"{here.whose}~/{_path_below(here.home, folder)}"]
+        prefixes = [f"{here.whose}~/{_format_relative_path(here.home, folder)}"]
     else:
         prefixes = [f"{here.whose}{escape_name(folder.as_posix()).rstrip('/')}/"]
     for above in (folder, *folder.parents):
         if above not in (here.home, above.parent) and here.project != project_detection.USER:
             project = project_prefix(above, here)
-            prefixes.insert(len(prefixes) if project else 0, project + _path_below(above, folder))
+            prefixes.insert(len(prefixes) if project else 0, project + _format_relative_path(above, folder))
     return prefixes
 
 
 def escape_name(name: str) -> str:
-    """A name with `%C2%A0` and the like for the characters that a key cannot hold."""
+    """Percent-encode the characters that a fact key cannot contain."""
     if name.isprintable():
         return name
     return "".join(char if char.isprintable() else _escape_character(char) for char in name)
 
 
 def _escape_character(char: str) -> str:
-    is_raw_byte = "\udc80" <= char <= "\udcff"  # how Python holds a byte of a file name that is not UTF-8
+    is_raw_byte = "\udc80" <= char <= "\udcff"  # Python's representation of a non-UTF-8 byte in a file name
     return "%" + char.encode("utf-8", "surrogateescape" if is_raw_byte else "surrogatepass").hex("%").upper()
 
 
-def _path_below(root: Path, folder: Path) -> str:
+def _format_relative_path(root: Path, folder: Path) -> str:
     return "".join(f"{escape_name(part)}/" for part in folder.relative_to(root).parts)
 
 
-def project_prefix(root: Path, here: NamingContext) -> str:
-    """What stands before the paths of a repository that is not the current project."""
-    own = here.own if root == here.root else project_detection.detect(root, home=here.home)
-    return "" if own == here.project else f"{own}:"
+def project_prefix(root: Path, context: NamingContext) -> str:
+    """Return the prefix for the paths of a repository, which is empty for the current project."""
+    root_project = context.own if root == context.root else project_detection.detect(root, home=context.home)
+    return "" if root_project == context.project else f"{root_project}:"

@@ -1,7 +1,7 @@
-"""The project names that each folder has had on this machine, recorded in a file beside the database.
+"""The project names that each folder has had on this machine, recorded in a file next to the database.
 
-A folder is recognised by its identity in the file system, never by its path or its content. So a fresh clone has no
-former names, even in the place of a deleted repository.
+A folder is recognized by its identity in the file system, never by its path or content. A fresh clone therefore has no
+former names, even at the path of a deleted repository.
 """
 
 import os
@@ -42,12 +42,12 @@ class KnownFolder(Struct, frozen=True):
 
 
 def find_checkout(folder: Path) -> Checkout | None:
-    """The checkout that a folder of the current user belongs to; None in the home and in the root directory."""
+    """Return the checkout that contains a folder, or None for the home folder and the file system's root."""
     return project_detection.find_checkout(folder, home=project_detection.user_home() or Path("/"))
 
 
 def list_folders(settings: Settings) -> list[KnownFolder]:
-    """The recorded folders. A missing or damaged file has none, and fills again as folders are used."""
+    """Return the recorded folders. A missing or damaged file gives none, and fills again as folders are used."""
     try:
         return _decode(files.read_start(record_path(settings), KNOWN_FOLDERS_BYTES_MAX))
     except OSError:
@@ -55,7 +55,7 @@ def list_folders(settings: Settings) -> list[KnownFolder]:
 
 
 def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | None:
-    """Record the present name of a checkout and return its entry; None if the folder is gone."""
+    """Record a checkout's current project name and return its entry, or None if the folder is gone."""
     identity = identify_folder(checkout.git_dir or checkout.root)
     if identity is None:
         return None
@@ -72,13 +72,13 @@ def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | Non
 
 
 def record_folder(settings: Settings, folder: Path) -> KnownFolder | None:
-    """As `record_checkout`, for any folder in a checkout; None also where a setting names the project."""
+    """Like `record_checkout`, for any folder in a checkout. Return None if a setting names the project."""
     checkout = find_checkout(folder) if settings.project is None else None
     return None if checkout is None else record_checkout(settings, checkout)
 
 
 def prune_former_names(settings: Settings, entry: KnownFolder, in_use: Collection[str]) -> tuple[str, ...]:
-    """Drop the former names that hold no facts, since other folders may take them later. Returns the rest."""
+    """Drop the former names that have no facts, since other folders may use them later. Return the rest."""
     former = tuple(name for name in entry.former if name in in_use)
     if former != entry.former:
         _save(settings, structs.replace(entry, former=former), replaces=entry)
@@ -86,20 +86,20 @@ def prune_former_names(settings: Settings, entry: KnownFolder, in_use: Collectio
 
 
 def describe_former_names(project: str, former: Sequence[str]) -> str | None:
-    """The notice that says where the earlier facts of a folder are; None without former names."""
+    """Return the notice about where a folder's earlier facts are, or None without former names."""
     if not former:
         return None
     import shlex  # hooks rarely need it
 
     return (
-        f"This folder is now the project {project!r}; earlier facts are in the project"
-        f" {' and '.join(map(repr, former))}. Give that project to read them. If both are the same, a person can run"
-        f" `cortex project rename {shlex.join((former[0], project))} --join`."
+        f"This folder is now the project {project!r}; earlier facts are in the project "
+        f"{' and '.join(map(repr, former))}. Pass that project to read them. If both are the same, a person can run "
+        f"`cortex project rename {shlex.join((former[0], project))} --join`."
     )
 
 
 def record_path(settings: Settings) -> Path:
-    """The file that lists the known folders."""
+    """Return the path of the file that lists the known folders."""
     if settings.url is not None:
         return settings.home / "remote.folders"
     return settings.db.with_name(f"{settings.db.name}.folders")
@@ -122,6 +122,6 @@ def _save(settings: Settings, entry: KnownFolder, *, replaces: KnownFolder) -> N
             replaced = {entry.identity, replaces.identity}
             others = [other for other in list_folders(settings) if other.identity not in replaced]
             if len(others) >= KNOWN_FOLDERS_MAX:
-                # The oldest entry goes, a deleted folder before one that exists.
+                # Drop the oldest entry, preferring one whose folder was deleted.
                 others.remove(next((other for other in others if not os.path.lexists(other.path)), others[0]))
             files.replace_whole(path, msgspec.json.encode([*others, entry]))

@@ -14,10 +14,10 @@ _HOME_NAMES = ("home", "userprofile", "userhome")
 
 
 def expand_path(text: str, environ: Mapping[str, str], home: Path | None) -> str:
-    """The path with its placeholders replaced. Raises Invalid for one that has no value.
+    """Replace the placeholders in a path. Raises Invalid for one that has no value.
 
-    `$` and `%` are legal in file names. So an absolute path that exists is left alone, and so is a `$word` or `%word%`
-    inside a path that names no variable.
+    `$` and `%` are legal in file names. An existing absolute path is therefore left unchanged, and so is an inner
+    `$word` or `%word%` that names no variable.
     """
     if not ("$" in text or "%" in text) or (Path(text).is_absolute() and os.path.lexists(text)):
         return text
@@ -28,7 +28,7 @@ def expand_path(text: str, environ: Mapping[str, str], home: Path | None) -> str
         if match["default"] is not None:
             return expand_path(match["default"], environ, home)
         if match["braced"] or match.start() == 0:
-            raise Invalid(f"{match[0][:60]!r} has no value here", "set that variable, or write the path out")
+            raise Invalid(f"the variable {match[0][:60]!r} is not set", "set that variable, or write the full path")
         return match[0]
 
     if re.match(rf"(?:{_ANY})\\", text):
@@ -37,9 +37,9 @@ def expand_path(text: str, environ: Mapping[str, str], home: Path | None) -> str
 
 
 def read_variable(text: str, environ: Mapping[str, str], home: Path | None, *, is_path: bool) -> str:
-    """The value of a `CORTEX_` variable; empty if it is blank, or only a `${…}` that the client did not fill in.
+    """Return the value of a `CORTEX_` variable, or "" if it is blank or an unexpanded `${…}`.
 
-    Only paths take the values of other variables, so that a URL or key cannot be made to carry one away.
+    Only paths are expanded from other variables, so that a URL or API key cannot be made to leak one.
     """
     match = re.fullmatch(_ANY, text) if text.startswith("${") else None
     if match is not None and not (is_path and _look_up(match, environ, home)):

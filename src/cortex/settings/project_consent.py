@@ -1,4 +1,4 @@
-"""Which repositories may open the project that their `.cortex.toml` names.
+"""The user's consent for a repository to open the project that its `.cortex.toml` names.
 
 The file comes with cloned code. It may start a new project, but an existing one needs the user's consent, once.
 """
@@ -25,7 +25,7 @@ CONSENTS_BYTES_MAX = 8 << 20
 CONSENT_LOCK_SECONDS = 2.0
 
 _HAS_FACTS = "SELECT 1 FROM project p JOIN fact f ON f.project_id = p.id WHERE p.name = ?1 LIMIT 1"
-# Versions before schema 15 asked for no consent. A project that was written while the file named it stays open.
+# Versions before schema 15 asked for no consent. A project that was written to while the file named it stays allowed.
 _WAS_IN_USE = """
 SELECT 1 FROM project p JOIN fact f ON f.project_id = p.id JOIN revision r ON r.fact_id = f.id
 WHERE p.name = ?1 AND r.recorded_at >= ?2
@@ -36,7 +36,7 @@ AND r.recorded_at < coalesce((SELECT applied_at FROM migration WHERE number = 15
 class ProjectConsent(Struct, frozen=True):
     """A repository that may open a project. Its clones have `remote` or `raw_path` as their remote.
 
-    It `is_provisional` if the repository only named the project while that had no facts.
+    `is_provisional` is true if the repository only named the project while the project had no facts.
     """
 
     project: str
@@ -47,7 +47,7 @@ class ProjectConsent(Struct, frozen=True):
 
 
 def require_consent(settings: Settings, file: Path, root: Path) -> None:
-    """Raise Forbidden if `file` names an existing project that the repository at `root` has not been allowed."""
+    """Raise Forbidden if `file` names an existing project that the repository at `root` may not open."""
     checkout = known_folders.find_checkout(root)
     if checkout is None or settings.project == checkout.project:
         return
@@ -73,7 +73,7 @@ def require_consent(settings: Settings, file: Path, root: Path) -> None:
 
 
 def release_project(settings: Settings, folder: Path) -> None:
-    """The user named the project in `folder`. If it is still empty, other repositories that named it lose it."""
+    """Claim a project that the user named explicitly. If it is empty, other repositories' provisional consents end."""
     if any(each.is_provisional and each.project == settings.project for each in _list_consents(settings)):
         checkout = known_folders.find_checkout(folder)
         if not _query(settings, _HAS_FACTS):
@@ -102,11 +102,11 @@ def _is_same_repository(own: ProjectConsent, other: ProjectConsent) -> bool:
 
 
 def _is_taken(own: ProjectConsent, consents: list[ProjectConsent], folders: list[KnownFolder]) -> bool:
-    """Whether another repository that still exists has this project, by its file or by its own name."""
+    """Check whether another existing repository has this project, through its `.cortex.toml` or its own name."""
     checkouts = (known_folders.find_checkout(each.path) for each in folders if each.path.is_dir())
     remotes = [project_detection.locate_remote(checkout) for checkout in checkouts if checkout]
-    has_namesake = any(remote is None or remote != own.remote for remote in remotes)
-    return has_namesake or any(os.path.lexists(consent.raw_path) for consent in consents)
+    has_same_name = any(remote is None or remote != own.remote for remote in remotes)
+    return has_same_name or any(os.path.lexists(consent.raw_path) for consent in consents)
 
 
 def _read_change_time(file: Path) -> str:
@@ -114,7 +114,7 @@ def _read_change_time(file: Path) -> str:
 
 
 def _query(settings: Settings, sql: str, *values: str) -> bool:
-    """Whether a query about the project of the settings finds a row."""
+    """Check whether a query about the configured project returns a row."""
     if not settings.db.is_file():
         return False
     from cortex.db.connect import connect  # most commands get here without needing SQLite
@@ -128,7 +128,7 @@ def _locate_record(settings: Settings) -> Path:
 
 
 def _list_consents(settings: Settings) -> list[ProjectConsent]:
-    """A missing or damaged record has none, so the user is asked again."""
+    """Read the consents. A missing or damaged record gives none, so the user is asked again."""
     try:
         content = files.read_start(_locate_record(settings), CONSENTS_BYTES_MAX)
         return msgspec.json.decode(content, type=list[ProjectConsent])

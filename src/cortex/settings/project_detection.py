@@ -1,4 +1,4 @@
-"""Which project a folder belongs to."""
+"""Detection of the project that a folder belongs to."""
 
 import hashlib
 import os
@@ -16,11 +16,11 @@ from cortex.base.system import files
 from cortex.base.system.invocation import ENVIRON
 from cortex.errors import Invalid, TooLarge
 
-# What is read of a git repository to name a project.
+# The size limits for the git files that are read to name a project.
 GIT_CONFIG_BYTES_MAX = 1 << 20
 GIT_POINTER_BYTES_MAX = 16 << 10
 
-# What is true of the person everywhere, whatever the project.
+# The project for facts about the user, which apply in every project.
 USER = "user"
 
 # C0 and C1 controls, line and paragraph separators, marks that reorder text on a screen, lone surrogates.
@@ -38,7 +38,7 @@ _DRIVE = compile_lazily(r"[A-Za-z]:(?=/)")
 
 
 class Checkout(Struct, frozen=True):
-    """A git repository with all its worktrees, or a plain folder (no `git_dir`), and the project that it names."""
+    """A git repository with all its worktrees, or a plain folder (no `git_dir`), and its project name."""
 
     project: str
     root: Path
@@ -46,10 +46,10 @@ class Checkout(Struct, frozen=True):
 
     @property
     def name_without_remote(self) -> str:
-        return _folder_name(self.root)
+        return _name_after_folder(self.root)
 
     def cloned_from(self) -> str | None:
-        """The URL that it was cloned from, for as long as git's log of HEAD has it."""
+        """Return the URL that the repository was cloned from, if git's log of HEAD still has it."""
         try:
             log = files.read_start(self.git_dir / "logs" / "HEAD", GIT_POINTER_BYTES_MAX) if self.git_dir else b""
         except OSError:
@@ -59,10 +59,10 @@ class Checkout(Struct, frozen=True):
 
 
 def user_home(environ: Mapping[str, str] = ENVIRON) -> Path | None:
-    """The person's home directory; None where the system knows none, as in some containers."""
-    named = environ.get("USERPROFILE" if os.name == "nt" else "HOME", "")
-    if named and Path(named).is_absolute():
-        return Path(named)
+    """Return the user's home folder, or None if the system has none, as in some containers."""
+    value = environ.get("USERPROFILE" if os.name == "nt" else "HOME", "")
+    if value and Path(value).is_absolute():
+        return Path(value)
     try:
         return Path.home()
     except RuntimeError:
@@ -71,68 +71,76 @@ def user_home(environ: Mapping[str, str] = ENVIRON) -> Path | None:
 
 @lru_cache(limits.CLEAN_NAMES_MAX)  # each fact of a batch names its project
 def check_name(name: str) -> str:
-    """The name in its stored form (NFC). Raises Invalid or TooLarge for what cannot name a project."""
-    if len(name) <= 4 * limits.NAME_CHARS_MAX:  # normalizing is not linear, so it comes after a first bound
+    """Return a project name in its stored form (NFC). Raises Invalid or TooLarge for an invalid name."""
+    if len(name) <= 4 * limits.NAME_CHARS_MAX:  # normalizing is not linear in time, so check a rough limit first
         name = unicodedata.normalize("NFC", name)
     if len(name) > limits.NAME_CHARS_MAX:
         raise TooLarge(
             f"the project name has {len(name)} characters", f"use at most {limits.NAME_CHARS_MAX} characters"
         )
     if not name:
-        raise Invalid("the project name is empty", "give a name such as owner/repo")
+        raise Invalid("the project name is empty", "use a name such as owner/repo")
     if unfit := _UNFIT.search(name):
-        raise Invalid(f"the project name {name!r} holds the control character U+{ord(unfit[0]):04X}", "leave it out")
+        raise Invalid(f"the project name {name!r} contains the control character U+{ord(unfit[0]):04X}", "remove it")
     if name != name.strip():
-        raise Invalid(f"the project name {name!r} begins or ends with a space", "leave the space out")
+        raise Invalid(f"the project name {name!r} begins or ends with a space", "remove the space")
     if name.startswith("-"):
         raise Invalid(f"the project name {name!r} begins with a dash", "begin with a letter or a digit")
     return name
 
 
 def detect(cwd: Path, *, home: Path) -> str:
-    """The project of a folder; `home` is the person's home directory. Never fails, whatever the folder holds.
+    """Return the project of a folder, given the user's `home`. This never fails, whatever the folder contains.
 
-    The remote of its git repository, else the folder of that repository, else the folder itself. The file
-    system's root and the home directory, where nothing is one project, are USER.
+    The name comes from the git remote, else the repository's folder, else the folder itself. The file system's root and
+    the home folder belong to USER.
     """
     checkout = find_checkout(cwd, home=home)
     return USER if checkout is None else checkout.project
 
 
 def find_checkout(cwd: Path, *, home: Path) -> Checkout | None:
-    """The checkout that a folder belongs to; None for the home directory and the file system's root."""
+    """Return the checkout that contains a folder, or None for the home folder and the file system's root."""
     folder, home = resolve_path(cwd), resolve_path(home)
     if folder in (home, Path(folder.anchor)):
         return None
-    root, common = _repository(folder, home)
+    root, common = _find_repository(folder, home)
     if common is None:
-        # A checkout whose .git leads nowhere is still one project from all of its folders.
-        return Checkout(_folder_name(root or folder), root or folder, None)
-    return Checkout(_remote(common) or _folder_name(_owner(common)), _owner(common), common)
+        # A checkout with a broken .git pointer is still one project for all its folders.
+        return Checkout(_name_after_folder(root or folder), root or folder, None)
+    return Checkout(
+        _name_after_remote(common) or _name_after_folder(_find_naming_folder(common)),
+        _find_naming_folder(common),
+        common,
+    )
 
 
 def remote_owner(root: Path) -> str | None:
-    """The owner that the remote of the repository at `root` names, in small letters; None without one."""
-    _, common = _repository(root, root.parent)
-    name = None if common is None else _remote(common)
+    """Return the lowercase owner in the remote of the repository at `root`, or None without a remote."""
+    _, common = _find_repository(root, root.parent)
+    name = None if common is None else _name_after_remote(common)
     return None if name is None else name.partition("/")[0].lower()
 
 
 def locate_remote(checkout: Checkout) -> str | None:
-    """The remote as `host/owner/repo`, whatever its protocol and login, or as a local path. None without one."""
-    url = _remote_url(_text(checkout.git_dir / "config", GIT_CONFIG_BYTES_MAX) or "") if checkout.git_dir else None
+    """Return the remote as `host/owner/repo` without protocol or login, or as a local path, or None."""
+    url = (
+        _find_remote_url(_read_text(checkout.git_dir / "config", GIT_CONFIG_BYTES_MAX) or "")
+        if checkout.git_dir
+        else None
+    )
     if url is None or (name := remote_name(url, checkout.root)) is None:
         return None
     if _is_local(url):
-        return str(_owner(resolve_path(checkout.root / url.removeprefix("file://"))))
+        return str(_find_naming_folder(resolve_path(checkout.root / url.removeprefix("file://"))))
     authority = _SCHEME().sub("", url, count=1).partition("/")[0]
     return f"{authority.rpartition('@')[2].partition(':')[0].lower()}/{name}"
 
 
 def earlier_names(cwd: Path, *, home: Path) -> list[str]:
-    """What `detect` may have said of a folder before its repository had the remote that it has.
+    """Return the names that `detect` may have given a folder before its repository got its current remote.
 
-    By the URL that it was cloned from, which git writes down, and without a remote.
+    These are the name from the URL that it was cloned from, and the name without a remote.
     """
     checkout = find_checkout(cwd, home=home)
     if checkout is None or checkout.git_dir is None:
@@ -143,42 +151,42 @@ def earlier_names(cwd: Path, *, home: Path) -> list[str]:
 
 
 def repository_root(folder: Path, *, home: Path) -> Path | None:
-    """The nearest folder upward that holds `.git`.
+    """Return the nearest folder upward that contains `.git`.
 
-    The home directory and the file system's root never count: a repository there (dotfiles) is not the
-    project of everything below it.
+    The home folder and the file system's root never count. A repository there, such as for dotfiles, is not the project
+    of everything below it.
     """
-    for place in _upward(resolve_path(folder), resolve_path(home)):
+    for place in _walk_upward(resolve_path(folder), resolve_path(home)):
         if _is_folder(place / ".git") or _is_file(place / ".git"):
             return place
     return None
 
 
 def worktrees(root: Path) -> list[Path]:
-    """The other folders in which branches of the repository at `root` are checked out."""
-    _, common = _repository(root, root.parent)
+    """Return the other worktrees of the repository at `root`."""
+    _, common = _find_repository(root, root.parent)
     if common is None:
         return []
     first = [common] if common.name == ".git" else []
     pointers = sorted(common.glob("worktrees/*/gitdir"))
-    others = [file.parent / (_text(file, GIT_POINTER_BYTES_MAX) or "").strip() for file in pointers]
+    others = [file.parent / (_read_text(file, GIT_POINTER_BYTES_MAX) or "").strip() for file in pointers]
     return [tree for marker in (*first, *others) if (tree := resolve_path(marker.parent)) != root and _is_folder(tree)]
 
 
 def remote_name(url: str, base: Path) -> str | None:
-    """`owner/repo` (with all groups between) from a git remote's URL; None where it does not name two levels.
+    """Return `owner/repo` (with any groups between) from a git remote's URL, or None if it has only one level.
 
-    `base` is where relative paths start. No part of a user name or password is ever in the answer: everything
-    up to the last `@` goes, because passwords may hold `/`, `?` and `@` unescaped.
+    Relative paths start at `base`. The result never contains part of a user name or password: everything up to the last
+    `@` is dropped, because passwords may contain unescaped `/`, `?` and `@`.
     """
     if len(url) > limits.SOURCE_CHARS_MAX:
         return None
     text = _HELPER().sub("", url.strip().replace("\\", "/"), count=1)
     scheme = _SCHEME().match(text)
     if _is_local(text):
-        parts = _local_parts(text[scheme.end() :] if scheme else text, base)[-2:]
+        parts = _split_local_path(text[scheme.end() :] if scheme else text, base)[-2:]
     else:
-        parts = _network_parts(text, scheme.end() if scheme else 0)
+        parts = _split_network_url(text, scheme.end() if scheme else 0)
     return _fit("/".join(parts)) if len(parts) >= 2 else None
 
 
@@ -189,7 +197,7 @@ def _is_local(text: str) -> bool:
     return bool(_DRIVE().match(text)) or ":" not in text.partition("/")[0]
 
 
-def _local_parts(text: str, base: Path) -> list[str]:
+def _split_local_path(text: str, base: Path) -> list[str]:
     _, cut, path = _DRIVE().sub("", text, count=1).rpartition("@")
     absolute = cut or text.startswith(("/", "~")) or _DRIVE().match(text)
     steps = path.split("/") if absolute else [*base.parts[1:], *path.split("/")]
@@ -199,30 +207,30 @@ def _local_parts(text: str, base: Path) -> list[str]:
             del walked[-1:]
         elif step != "~":
             walked.append(step)
-    return _cleaned_parts(walked)
+    return _clean_parts(walked)
 
 
-def _network_parts(text: str, start: int) -> list[str]:
+def _split_network_url(text: str, start: int) -> list[str]:
     before, _, rest = text[start:].rpartition("@")
     rest = re.split(r"[?#]", rest, maxsplit=1)[0]
     host, path = "", rest
-    if "/" not in before:  # else the `@` was in the path and the host went with it
+    if "/" not in before:  # otherwise the `@` was in the path, and the host was dropped with it
         divider = "/" if start else ("]:" if rest.startswith("[") else ":")
-        host, found, path = rest.partition(divider)
-        host, path = (host, path) if found else ("", rest)
-    parts = _cleaned_parts(path.split("/"))
+        host, separator, path = rest.partition(divider)
+        host, path = (host, path) if separator else ("", rest)
+    parts = _clean_parts(path.split("/"))
     if len(parts) == 1 and host:
-        # A repository at the top of its host: the host stands for the owner, without its port.
+        # For a repository at the top of its host, use the host without its port as the owner.
         host = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]
-        return _cleaned_parts([host]) + parts
+        return _clean_parts([host]) + parts
     return parts
 
 
-def _cleaned_parts(parts: list[str]) -> list[str]:
-    kept = [part for part in map(_clean, parts) if part not in ("", ".", "..")]
-    if kept and kept[-1].lower().endswith(".git"):
-        kept[-1] = _clean(kept[-1][: -len(".git")])
-    return [part for part in kept if part]
+def _clean_parts(parts: list[str]) -> list[str]:
+    cleaned = [part for part in map(_clean, parts) if part not in ("", ".", "..")]
+    if cleaned and cleaned[-1].lower().endswith(".git"):
+        cleaned[-1] = _clean(cleaned[-1][: -len(".git")])
+    return [part for part in cleaned if part]
 
 
 def _clean(text: str) -> str:
@@ -230,58 +238,58 @@ def _clean(text: str) -> str:
 
 
 def _fit(name: str) -> str:
-    """The name, or where it is too long as much of it as there is room for with a digest of the whole."""
-    return name if len(name) <= limits.NAME_CHARS_MAX else _digested(name, name.encode())
+    """Shorten a name that is too long, and append a digest of the full name."""
+    return name if len(name) <= limits.NAME_CHARS_MAX else _append_digest(name, name.encode())
 
 
-def _folder_name(path: Path) -> str:
-    """`<folder>-<digest of its path>`: two folders named `api` are two projects."""
+def _name_after_folder(path: Path) -> str:
+    """Return `<folder>-<digest of its path>`, so that two folders named `api` are two projects."""
     name = _clean(path.name[: limits.NAME_CHARS_MAX]) or "folder"
-    return _digested(name, str(path).encode("utf-8", "surrogatepass"))
+    return _append_digest(name, str(path).encode("utf-8", "surrogatepass"))
 
 
-def _digested(name: str, data: bytes) -> str:
+def _append_digest(name: str, data: bytes) -> str:
     room = limits.NAME_CHARS_MAX - 1 - _DIGEST_CHARS
     return f"{name[:room]}-{hashlib.sha256(data).hexdigest()[:_DIGEST_CHARS]}"
 
 
-def _repository(folder: Path, home: Path) -> tuple[Path | None, Path | None]:
-    """The root of the working tree and the git directory that its worktrees share; None for what is missing."""
-    for place in _upward(folder, home):
+def _find_repository(folder: Path, home: Path) -> tuple[Path | None, Path | None]:
+    """Return the root of the working tree and the git directory that its worktrees share. Either may be None."""
+    for place in _walk_upward(folder, home):
         marker = place / ".git"
         if _is_folder(marker):
-            return place, _common(marker)
+            return place, _find_common_dir(marker)
         if _is_file(marker):
-            git_dir = _pointer(marker, "gitdir:")
-            return place, None if git_dir is None else _common(git_dir)
+            git_dir = _follow_pointer(marker, "gitdir:")
+            return place, None if git_dir is None else _find_common_dir(git_dir)
         if _is_file(place / "HEAD") and _is_folder(place / "objects") and _is_folder(place / "refs"):
-            return place, _common(place)  # inside a git directory or a bare repository
+            return place, _find_common_dir(place)  # inside a git directory or a bare repository
     return None, None
 
 
-def _upward(folder: Path, home: Path) -> Iterator[Path]:
+def _walk_upward(folder: Path, home: Path) -> Iterator[Path]:
     for place in (folder, *folder.parents):
         if place in (home, place.parent):
             return
         yield place
 
 
-def _owner(common: Path) -> Path:
-    """The folder that names a repository.
+def _find_naming_folder(common: Path) -> Path:
+    """Return the folder that a repository is named after.
 
-    A `.git` (or `.bare`) belongs to the folder round it. Any other, such as a bare repository or the store of a
-    submodule, lies among others of its kind and names itself.
+    For `.git` or `.bare`, that is the parent folder. Any other git directory, such as a bare repository or a
+    submodule's, is stored among others of its kind and uses its own name.
     """
     return common.parent if common.name.startswith(".") else common
 
 
-def _common(git_dir: Path) -> Path:
-    return _pointer(git_dir / "commondir", "") or resolve_path(git_dir)
+def _find_common_dir(git_dir: Path) -> Path:
+    return _follow_pointer(git_dir / "commondir", "") or resolve_path(git_dir)
 
 
-def _pointer(file: Path, prefix: str) -> Path | None:
-    """The folder that a one-line file of git names, or None when it names none that is there."""
-    line = (_text(file, GIT_POINTER_BYTES_MAX) or "").strip()
+def _follow_pointer(file: Path, prefix: str) -> Path | None:
+    """Return the folder that a one-line git file points to, or None if it does not exist."""
+    line = (_read_text(file, GIT_POINTER_BYTES_MAX) or "").strip()
     target = line.removeprefix(prefix).strip()
     if not target or not line.startswith(prefix):
         return None
@@ -289,37 +297,36 @@ def _pointer(file: Path, prefix: str) -> Path | None:
     return folder if _is_folder(folder) else None
 
 
-def _remote(common: Path) -> str | None:
-    """The project that the remote of a repository names."""
-    url = _remote_url(_text(common / "config", GIT_CONFIG_BYTES_MAX) or "")
-    return remote_name(url, _owner(common)) if url else None
+def _name_after_remote(common: Path) -> str | None:
+    url = _find_remote_url(_read_text(common / "config", GIT_CONFIG_BYTES_MAX) or "")
+    return remote_name(url, _find_naming_folder(common)) if url else None
 
 
-def _remote_url(config: str) -> str | None:
-    """The URL of `origin`, else that of the only remote. Include directives are not followed."""
+def _find_remote_url(config: str) -> str | None:
+    """Return the URL of `origin`, else that of the only remote. Include directives are not followed."""
     urls: dict[str, str] = {}
     remote: str | None = None
     for line in config.replace("\\\r\n", "").replace("\\\n", "").split("\n"):
         setting = line
         if header := _SECTION().match(line):
-            remote, setting = _remote_of(header), line[header.end() :]
-        if remote is not None and (matched := _URL_KEY().match(setting)) and (url := _value(matched[1])):
+            remote, setting = _parse_remote_header(header), line[header.end() :]
+        if remote is not None and (matched := _URL_KEY().match(setting)) and (url := _parse_value(matched[1])):
             urls.setdefault(remote, url)  # git fetches from the first
     if "origin" in urls:
         return urls["origin"]
     return next(iter(urls.values())) if len(urls) == 1 else None
 
 
-def _remote_of(header: re.Match[str]) -> str | None:
-    """The remote that a section describes: `[remote "origin"]`, or `[remote.origin]` as git once wrote."""
+def _parse_remote_header(header: re.Match[str]) -> str | None:
+    """Return the remote's name from `[remote "origin"]`, or from the older form `[remote.origin]`."""
     section, _, dotted = header[1].partition(".")
     if section.lower() != "remote":
         return None
     return dotted.lower() or re.sub(r"\\(.)", r"\1", header[2] or "")
 
 
-def _value(raw: str) -> str:
-    """A value of a git config line without its quotes, escapes and comment."""
+def _parse_value(raw: str) -> str:
+    """Return the value of a git config line without its quotes, escapes and comment."""
     pieces: list[str] = []
     for quoted, escaped, comment, bare in _VALUE_PIECE().findall(raw):
         if comment:
@@ -328,20 +335,20 @@ def _value(raw: str) -> str:
     return "".join(pieces).strip()
 
 
-def _text(file: Path, most: int) -> str | None:
-    """What a small file holds; None when it cannot be read or holds more."""
+def _read_text(file: Path, max_bytes: int) -> str | None:
+    """Return a small file's text, or None if it is unreadable or too large."""
     if not _is_file(file):  # a pipe or a device would block
         return None
     try:
         with file.open("rb") as stream:
-            data = stream.read(most + 1)
+            data = stream.read(max_bytes + 1)
     except OSError:
         return None
-    return None if len(data) > most else data.decode("utf-8-sig", "replace")
+    return None if len(data) > max_bytes else data.decode("utf-8-sig", "replace")
 
 
 def resolve_path(path: Path) -> Path:
-    """The absolute path without symbolic links, as far as it can be followed."""
+    """Return the absolute path, with symbolic links resolved as far as possible."""
     try:
         return path.resolve()
     except (OSError, RuntimeError, ValueError):  # a loop of links, a NUL, a deleted working directory

@@ -1,4 +1,4 @@
-"""Every setting: its key, who may give it, what it accepts, its default."""
+"""The table of all settings, with each one's key, scope, accepted values and default."""
 
 from pathlib import Path
 from typing import Literal
@@ -13,14 +13,14 @@ ENVIRONMENT_PREFIX = "CORTEX_"
 
 
 class Setting(Struct, frozen=True):
-    """One setting. `scope` is the least trusted place that may give it; each one includes those before it."""
+    """One setting. `scope` is the least trusted source that may set it. More trusted sources may set it too."""
 
     key: str  # in TOML
     scope: Literal["environment", "config", "repository"]
     kind: SettingType
-    default: Value  # a Path lies in `home`
+    default: Value  # a Path is relative to `home`
     about: str
-    secret: bool = False  # whether the value is kept out of everything that is shown
+    secret: bool = False  # if true, the value is never shown
     fallback: str = ""  # describes a default that is determined at run time
 
     @property
@@ -33,7 +33,7 @@ class Setting(Struct, frozen=True):
 
 
 class Settings(Struct, frozen=True, kw_only=True):
-    """What SETTINGS describes, by name."""
+    """The value of each setting in SETTINGS."""
 
     home: Path
     db: Path
@@ -136,7 +136,7 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def node_key_path(self) -> Path:
-        """The key file: as set, else beside the database."""
+        """The file with the signing key, by default next to the database."""
         return self.node_key or self.db.with_name(self.db.name + ".key")
 
     @property
@@ -146,12 +146,12 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def mirror_folder(self) -> Path:
-        """The folder beside the database that holds the files of its SurrealDB mirror."""
+        """The folder next to the database that holds the files of its SurrealDB mirror."""
         return self.db.with_name(self.db.name + ".mirror")
 
     @property
     def code_folder(self) -> Path:
-        """The folder beside the database that holds the files of code memory."""
+        """The folder next to the database that holds the files of code memory."""
         return self.db.with_name("code")
 
     @property
@@ -161,22 +161,22 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def is_private_file(self) -> bool:
-        """Whether `db` is itself the private file of another database."""
+        """True if `db` is itself the private database of another database."""
         return self.db.suffix == ".private"
 
     def for_private_file(self) -> "Settings":
-        """These settings for the private file, which shares the signing key and uses no service of the shared one."""
+        """Return the settings for the private database, which shares the signing key and uses no external service."""
         unused = dict.fromkeys(("url", "redis_url", "timestamp_url", "alert_webhook", "backup_target", "hub_url"))
         return structs.replace(self, db=self.private_db, node_key=self.node_key_path, witnesses=(), **unused)
 
     @property
     def hub_folder(self) -> Path:
-        """The private folder beside the database in which a device keeps what concerns its hub."""
+        """The private folder next to the database in which a device keeps its sync state."""
         return self.db.with_name(self.db.name + ".hub")
 
     @property
     def hub_file(self) -> Path:
-        """The URL and key of the hub. It exists only on a device."""
+        """The file with the hub's URL and API key. It exists only on a device."""
         return self.hub_folder / "hub.json"
 
 

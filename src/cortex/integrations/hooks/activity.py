@@ -14,16 +14,16 @@ from cortex.memory.activity.record import ActivityRecord
 from cortex.settings import Settings
 
 
-def note_use(chosen: Settings, event: Event, project: str) -> None:
+def note_use(config: Settings, event: Event, project: str) -> None:
     """Record that the client has used the memory, and whether its hooks save sessions."""
-    record = ActivityRecord.locate(chosen)
+    record = ActivityRecord.locate(config)
     record.mark("used", event.host)
     with suppress(OSError):  # the previous setting stays in effect, so at worst less is recorded
         keeping.follow_hook(record, event.host, project, keep=event.keeps)
 
 
 def record_reply(
-    chosen: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Iterable[Revised] = ()
+    config: Settings, event: Event, project: str, kind: EventKind, text: str, facts: Iterable[Revised] = ()
 ) -> None:
     """Record the facts and the size of a reply to the model, unless the hook was installed with --no-keep."""
     invocation.require_client()
@@ -32,34 +32,34 @@ def record_reply(
             at=times.now(),
             kind=kind,
             client=event.host,
-            agent=_name_agent(chosen, event.host),
+            agent=_name_agent(config, event.host),
             project=project,
             source=_digest_session(event.session),
             processes=list_ancestors(),
             tokens=token_count.count(text),
             shown=tuple(map(refer_to, facts)),
         )
-        ActivityRecord.locate(chosen).append(reply)
+        ActivityRecord.locate(config).append(reply)
 
 
-def record_capture(chosen: Settings, host: str, session: str, project: str, fact_ids: Iterable[str]) -> None:
+def record_capture(config: Settings, host: str, session: str, project: str, fact_ids: Iterable[str]) -> None:
     """Record the facts that a hook has saved for a session."""
     if changed := tuple(map(FactRef, fact_ids)):
         capture = RecordedEvent(
             at=times.now(),
             kind="capture",
             client=host,
-            agent=_name_agent(chosen, host),
+            agent=_name_agent(config, host),
             project=project,
             source=_digest_session(session),
             changed=changed,
         )
-        ActivityRecord.locate(chosen).append(capture)
+        ActivityRecord.locate(config).append(capture)
 
 
-def _name_agent(chosen: Settings, host: str) -> str:
+def _name_agent(config: Settings, host: str) -> str:
     """Return the agent name that `install` gives to the client's MCP server."""
-    return (chosen.agent if chosen.url is not None else None) or clients.agent_name(host)
+    return (config.agent if config.url is not None else None) or clients.agent_name(host)
 
 
 def _digest_session(session: str) -> str:

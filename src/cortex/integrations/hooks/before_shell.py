@@ -14,16 +14,16 @@ from cortex.code.workspaces.locating import locate_folder
 
 def keep_work(folders: list[Path], flags: dict[str, str], deadline: float) -> None:
     """Save the uncommitted files of these folders. Only the first, where the command starts, may become a workspace."""
-    chosen = settings.load(flags=flags, cwd=folders[0])
-    if chosen.code_enabled == "off" or not chosen.code_versions_mb:
+    config = settings.load(flags=flags, cwd=folders[0])
+    if config.code_enabled == "off" or not config.code_versions_mb:
         return
-    records = registry.list_workspaces(chosen.code_folder).workspaces
+    records = registry.list_workspaces(config.code_folder).workspaces
     locations = dict.fromkeys(locate_folder(real_path(folder), records) for folder in folders)
     for position, location in enumerate(locations):
         record = next(filter(location.belongs_to, records), None)
         if record is None and position == 0 and location.git_folder:
-            project = settings.default_project(chosen, folders[0])
-            record = registry.adopt_workspace(chosen.code_folder, location, project)
+            project = settings.default_project(config, folders[0])
+            record = registry.adopt_workspace(config.code_folder, location, project)
             records = [*records, record]
         if record and location.tree_root != location.git_folder:
-            keep_dirty_files(chosen.code_folder / record.id, location.tree_root, chosen.code_versions_mb, deadline)
+            keep_dirty_files(config.code_folder / record.id, location.tree_root, config.code_versions_mb, deadline)

@@ -119,10 +119,10 @@ def _open_session_state(event: Event) -> AbstractContextManager[sessions.Session
 
 def _open_questions(event: Event, folder: Path, flags: dict[str, str], deadline: float) -> "HookQuestions | None":
     """Return a query client, or None if code memory does not apply. Outside git, only existing workspaces count."""
-    chosen = settings.load(flags=flags, cwd=folder)
+    config = settings.load(flags=flags, cwd=folder)
     root = project_detection.repository_root(folder, home=project_detection.user_home() or Path(folder.anchor))
-    if chosen.code_enabled == "off" or (root is None and not chosen.code_folder.is_dir()):
+    if config.code_enabled == "off" or (root is None and not config.code_folder.is_dir()):
         return None
     from cortex.integrations.hooks.code_questions import HookQuestions  # most prompts and tools need no worker
 
-    return HookQuestions(chosen, event.host, folder, deadline, may_register=root is not None)
+    return HookQuestions(config, event.host, folder, deadline, may_register=root is not None)

@@ -226,9 +226,9 @@ def _run_action(
         return recall.answer_start(event, flags, next(iter(queued), None), notes=notes)
     home = settings.home()
     if action == "compact":
-        with sessions.session_state(home, event.session) as remembered:
-            sessions.reset_context(remembered, event.transcript)
-            remembered.source = ""  # so that the next event is not mistaken for a duplicate
+        with sessions.session_state(home, event.session) as state:
+            sessions.reset_context(state, event.transcript)
+            state.source = ""  # so that the next event is not mistaken for a duplicate
     if NO_KEEP not in words and (save_queue.enqueue(home, event, flags, always=action != "turn") or queued):
         save_queue.start_saving(home)
     return []

@@ -40,14 +40,14 @@ def queue_changes(event: Event, flags: dict[str, str], *, always: bool) -> Queue
     if not memory_folders:
         return None
     try:
-        chosen = settings.load(flags=flags, cwd=event.folder)
+        config = settings.load(flags=flags, cwd=event.folder)
     except Forbidden:
         return None  # Cortex is off in this folder, which the session start hook reports.
     root = find_root(event.folder)
-    if not always and is_saved(chosen, root, compute_stamp(memory_folders)):
+    if not always and is_saved(config, root, compute_stamp(memory_folders)):
         return None
     queued = QueuedFolders(folders=memory_folders, root=str(root), flags=save_queue.settle_flags(event, flags))
-    save_queue.enqueue_folders(chosen.home, queued)
+    save_queue.enqueue_folders(config.home, queued)
     return queued
 
 
@@ -144,25 +144,25 @@ def compute_stamp(memory_folders: list[MemoryFolder]) -> int:
     return zlib.crc32(ascii([list_folder(Path(folder.path)) for folder in memory_folders]).encode())
 
 
-def is_saved(chosen: Settings, root: Path, stamp: int) -> bool:
+def is_saved(config: Settings, root: Path, stamp: int) -> bool:
     """Check whether the folders had this stamp when they were last saved for the repository at `root`."""
     try:
-        return _locate_stamp(chosen, root).read_bytes() == _format_stamp(chosen, stamp)
+        return _locate_stamp(config, root).read_bytes() == _format_stamp(config, stamp)
     except OSError:
         return False
 
 
-def mark_saved(chosen: Settings, root: Path, stamp: int) -> None:
+def mark_saved(config: Settings, root: Path, stamp: int) -> None:
     """Record the stamp that `is_saved` checks."""
-    folders.make_folder(chosen.home, "followed")
-    files.replace_whole(_locate_stamp(chosen, root), _format_stamp(chosen, stamp))
+    folders.make_folder(config.home, "followed")
+    files.replace_whole(_locate_stamp(config, root), _format_stamp(config, stamp))
 
 
-def _format_stamp(chosen: Settings, stamp: int) -> bytes:
+def _format_stamp(config: Settings, stamp: int) -> bytes:
     """Combine the stamp with the private database's inode, since a new database has none of the notes."""
-    status = files.stat_or_none(chosen.private_db)
+    status = files.stat_or_none(config.private_db)
     return b"%d %d" % (stamp, status.st_ino if status else 0)
 
 
-def _locate_stamp(chosen: Settings, root: Path) -> Path:
-    return chosen.home / "hooks" / "followed" / ids.uuid8(ascii((str(chosen.private_db), str(root))))
+def _locate_stamp(config: Settings, root: Path) -> Path:
+    return config.home / "hooks" / "followed" / ids.uuid8(ascii((str(config.private_db), str(root))))

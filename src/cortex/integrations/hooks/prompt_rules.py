@@ -46,36 +46,36 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
     typed = strip_client_text(public)
     if not rules.hints_at_rule(typed):
         return RuleReply()
-    chosen = settings.load(flags=flags, cwd=event.folder)
+    config = settings.load(flags=flags, cwd=event.folder)
     stated = rules.find_rules(typed)
-    may_store = partial(_may_store, chosen, prompt=event.prompt, private=PrivateWords([private], [typed]))
+    may_store = partial(_may_store, config, prompt=event.prompt, private=PrivateWords([private], [typed]))
     allowed, candidates = list(filter(may_store, stated)), list(filter(may_store, rules.find_candidates(typed)))
-    with sessions.session_state(settings.home(), event.session) as remembered:
-        if _is_repeated(remembered, typed):
+    with sessions.session_state(settings.home(), event.session) as state:
+        if _is_repeated(state, typed):
             return RuleReply()
-        accepted = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - remembered.rules))]
-        remembered.rules += len(accepted)
-        candidates = candidates[: max(0, min(PROMPT_CANDIDATES_MAX, SESSION_CANDIDATES_MAX - remembered.candidates))]
-        remembered.candidates += len(candidates)
+        accepted = allowed[: max(0, min(PROMPT_RULES_MAX, SESSION_RULES_MAX - state.rules))]
+        state.rules += len(accepted)
+        candidates = candidates[: max(0, min(PROMPT_CANDIDATES_MAX, SESSION_CANDIDATES_MAX - state.candidates))]
+        state.candidates += len(candidates)
         # A nudge would make the model store the secret or private text that was just filtered out.
-        nudges = not accepted and not private.strip() and allowed == stated and remembered.nudges < SESSION_NUDGES_MAX
-        remembered.nudges += nudges
+        nudges = not accepted and not private.strip() and allowed == stated and state.nudges < SESSION_NUDGES_MAX
+        state.nudges += nudges
     # Candidates come first, so that a failure here cannot leave a rule stored but not announced.
     if candidates:
-        _enqueue_candidates(chosen, event, flags, candidates)
+        _enqueue_candidates(config, event, flags, candidates)
     if accepted:
-        return _describe(_enqueue(chosen, event, flags, accepted), len(stated) - len(accepted))
+        return _describe(_enqueue(config, event, flags, accepted), len(stated) - len(accepted))
     return RuleReply(NUDGE if nudges else "", has_candidates=bool(candidates))
 
 
-def _is_repeated(remembered: sessions.Session, typed: str) -> bool:
+def _is_repeated(state: sessions.Session, typed: str) -> bool:
     """Check for a duplicate event. A client that also runs another client's hooks reports each prompt twice."""
     checksum, now = zlib.crc32(typed.encode(errors="replace")), time.time()
-    (last, at), remembered.last_cue = remembered.last_cue, (checksum, now)
+    (last, at), state.last_cue = state.last_cue, (checksum, now)
     return last == checksum and 0 <= now - at < sessions.HOOK_TWICE_SECONDS
 
 
-def _may_store(chosen: Settings, rule: str, prompt: str, private: PrivateWords) -> bool:
+def _may_store(config: Settings, rule: str, prompt: str, private: PrivateWords) -> bool:
     """Check that the memory will accept a rule and that no part of it was marked private."""
     from cortex.base.sensitive import credentials, personal  # few prompts state a rule
 
@@ -84,29 +84,29 @@ def _may_store(chosen: Settings, rule: str, prompt: str, private: PrivateWords) 
     secrets = (prompt[match.start : match.end] for match in credentials.find(prompt))
     if credentials.find(rule) or any(secret in rule and not secret.isalpha() for secret in secrets):
         return False
-    return not (chosen.store_personal == "refuse" and personal.find(rule))
+    return not (config.store_personal == "refuse" and personal.find(rule))
 
 
-def _classify(chosen: Settings, text: str, project: str) -> tuple[str, str]:
+def _classify(config: Settings, text: str, project: str) -> tuple[str, str]:
     """Return the fact type and the project for a rule."""
     from cortex.memory.personal_preferences import is_about_person  # few prompts state a rule
 
-    if chosen.project is None and is_about_person(rules.strip_opener(text)):
+    if config.project is None and is_about_person(rules.strip_opener(text)):
         return "preference", USER
     return "preference" if rules.is_order(text) else "knowledge", project
 
 
-def _enqueue_candidates(chosen: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> None:
+def _enqueue_candidates(config: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> None:
     resolved_flags = save_queue.settle_flags(event, flags)
     for text in texts:
-        kind, project = _classify(chosen, text, resolved_flags["project"])
+        kind, project = _classify(config, text, resolved_flags["project"])
         queued = QueuedCandidate(
             text=text, type=kind, host=event.host, at=times.now(), flags=resolved_flags | {"project": project}
         )
         save_queue.enqueue_candidate(settings.home(), queued)
 
 
-def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> list[QueuedRule]:
+def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[str]) -> list[QueuedRule]:
     # Imported here, because few prompts state a rule.
     from cortex.db.connect import connect
     from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
@@ -115,9 +115,9 @@ def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[
     resolved_flags = save_queue.settle_flags(event, flags)
     queued = []
     for text in texts:
-        kind, project = _classify(chosen, text, resolved_flags["project"])
-        if chosen.private_db.exists():
-            with closing(connect(chosen.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
+        kind, project = _classify(config, text, resolved_flags["project"])
+        if config.private_db.exists():
+            with closing(connect(config.private_db, busy_timeout_ms=HOOK_BUSY_MS)) as tx:
                 # Another process may still be creating the database.
                 fact_id = captured.choose_rule_id(tx if tx.table_exists("main", "fact") else None, project, text)
         else:
@@ -133,7 +133,7 @@ def _enqueue(chosen: Settings, event: Event, flags: dict[str, str], texts: list[
             )
         )
     save_queue.enqueue_rules(settings.home(), queued)
-    activity.record_capture(chosen, event.host, event.session, resolved_flags["project"], [rule.id for rule in queued])
+    activity.record_capture(config, event.host, event.session, resolved_flags["project"], [rule.id for rule in queued])
     return queued
 
 

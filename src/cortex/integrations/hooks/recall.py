@@ -50,32 +50,32 @@ def answer_start(
     `unsaved` are memory folders with changes that are not saved yet. `notes` are added within the token budget.
     """
     try:
-        chosen = settings.load(flags=flags, cwd=event.folder)
+        config = settings.load(flags=flags, cwd=event.folder)
     except Forbidden:
         return [_NO_CONSENT]
     home = settings.home()
     if save_queue.queued_paths(home):
         save_queue.start_saving(home)
-    if not (unsaved or _has_memory(chosen)):
+    if not (unsaved or _has_memory(config)):
         return []
-    with sessions.session_state(home, event.session) as remembered:
-        if sessions.is_second(remembered, f"start {event.source}"):
+    with sessions.session_state(home, event.session) as state:
+        if sessions.is_second(state, f"start {event.source}"):
             return []
         # Gemini CLI drops the hooks' output when it resumes a session.
         if event.source != "resume" or event.host == "gemini":
-            sessions.reset_context(remembered, event.transcript)
+            sessions.reset_context(state, event.transcript)
     sessions.forget_old(home)
-    budget = min(chosen.recall_tokens, limits.HOOK_RECALL_TOKENS)
-    location = locate_project(chosen, event.folder)
-    activity.note_use(chosen, event, location.name)
+    budget = min(config.recall_tokens, limits.HOOK_RECALL_TOKENS)
+    location = locate_project(config, event.folder)
+    activity.note_use(config, event, location.name)
     query = HookQuery(project=location.name, former_projects=location.elsewhere, max_tokens=budget)
-    found = _select_with_unsaved(chosen, event, query, unsaved) if unsaved else _select(chosen, event, query)
-    anchored = read_anchored(chosen, event.folder)
+    found = _select_with_unsaved(config, event, query, unsaved) if unsaved else _select(config, event, query)
+    anchored = read_anchored(config, event.folder)
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
     found = _attach_anchors(
-        chosen, event, structs.replace(found, notes=[*found.notes, *anchored.notes, *notes]), anchored.facts
+        config, event, structs.replace(found, notes=[*found.notes, *anchored.notes, *notes]), anchored.facts
     )
     briefing = briefings.build_briefing(
         found.facts,
@@ -89,13 +89,13 @@ def answer_start(
     by_id = {fact.id: fact for fact in (*links.facts, *found.facts)}
     # An abridged fact may still be shown in full with a later prompt.
     shown = [_compute_checksum(by_id[fact.id], "…" if fact.abridged else None) for fact in briefing.facts]
-    with sessions.session_state(home, event.session) as remembered:
-        has_news = sessions.add_told(remembered, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
-        remembered.lacks_facts = briefing.omitted > 0
+    with sessions.session_state(home, event.session) as state:
+        has_news = sessions.add_told(state, [*shown, *(zlib.crc32(note.encode()) for note in found.notes)])
+        state.lacks_facts = briefing.omitted > 0
     if has_news:
-        activity.record_reply(chosen, event, location.name, "briefing", briefing.text, briefing.facts)
+        activity.record_reply(config, event, location.name, "briefing", briefing.text, briefing.facts)
     else:  # record it anyway, since the session's tool calls are matched to this event
-        activity.record_reply(chosen, event, location.name, "briefing", "")
+        activity.record_reply(config, event, location.name, "briefing", "")
     return [briefing.text] if has_news else []
 
 
@@ -103,44 +103,44 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> list[str]:
     """Return the facts that are relevant to a prompt and that the session has not seen. Usually there are none."""
     from cortex.memory.prompts import terms  # the start hook does not need it
 
-    chosen = settings.load(flags=flags, cwd=event.folder)
+    config = settings.load(flags=flags, cwd=event.folder)
     prompt = terms.shorten_prompt(_strip_markup(event.prompt))
-    if not (chosen.recall_prompt_tokens and _has_memory(chosen) and terms.extract_request(prompt)):
+    if not (config.recall_prompt_tokens and _has_memory(config) and terms.extract_request(prompt)):
         return []
-    with sessions.session_state(settings.home(), event.session) as remembered:
+    with sessions.session_state(settings.home(), event.session) as state:
         # The first prompt names the task, which decides which of the omitted facts the session needs.
-        loosely, remembered.lacks_facts = remembered.lacks_facts, False
-    project = locate_project(chosen, event.folder).name
-    activity.note_use(chosen, event, project)
-    found = _select(chosen, event, HookQuery(project=project, prompt=prompt, loosely=loosely))
+        loosely, state.lacks_facts = state.lacks_facts, False
+    project = locate_project(config, event.folder).name
+    activity.note_use(config, event, project)
+    found = _select(config, event, HookQuery(project=project, prompt=prompt, loosely=loosely))
     if not found.facts:
         return []
-    found = _attach_anchors(chosen, event, found, [])
+    found = _attach_anchors(config, event, found, [])
     checksums = {fact.id: _compute_checksum(fact, found.passages.get(fact.id)) for fact in found.facts}
-    with sessions.session_state(settings.home(), event.session) as remembered:
-        if sessions.is_second(remembered, f"prompt {sum(checksums.values())}"):
+    with sessions.session_state(settings.home(), event.session) as state:
+        if sessions.is_second(state, f"prompt {sum(checksums.values())}"):
             return []
-        shown = set(remembered.told)
+        shown = set(state.told)
         # Gemini CLI's transcript does not show what is still in its model's context.
-        transcript = b"" if event.host == "gemini" else _read_tail(event.transcript, remembered.context_start)
+        transcript = b"" if event.host == "gemini" else _read_tail(event.transcript, state.context_start)
         unseen = [
             fact
             for fact in found.facts
             if shown.isdisjoint((checksums[fact.id], _compute_checksum(fact)))
             and not _is_in_transcript(fact, transcript)
         ]
-        briefing = _brief_on_prompt(found, unseen, chosen.recall_prompt_tokens)
-        sessions.add_told(remembered, [checksums[fact.id] for fact in briefing.facts])
+        briefing = _brief_on_prompt(found, unseen, config.recall_prompt_tokens)
+        sessions.add_told(state, [checksums[fact.id] for fact in briefing.facts])
     if not briefing.facts:
         return []
-    activity.record_reply(chosen, event, project, "prompt", briefing.text, briefing.facts)
+    activity.record_reply(config, event, project, "prompt", briefing.text, briefing.facts)
     return [briefing.text]
 
 
-def record_code_note(chosen: Settings, event: Event, kind: EventKind, text: str, facts: Iterable[Fact] = ()) -> None:
+def record_code_note(config: Settings, event: Event, kind: EventKind, text: str, facts: Iterable[Fact] = ()) -> None:
     """Record a code map or the notes after an edit. Nothing is recorded if code memory runs without a database."""
-    if text and _has_memory(chosen):
-        activity.record_reply(chosen, event, locate_project(chosen, event.folder).name, kind, text, facts)
+    if text and _has_memory(config):
+        activity.record_reply(config, event, locate_project(config, event.folder).name, kind, text, facts)
 
 
 def _brief_on_prompt(found: HookFacts, unseen: list[Fact], max_tokens: int) -> briefings.Briefing:
@@ -165,27 +165,27 @@ def _cut_to_passage(fact: Fact, passage: str) -> Fact:
     return structs.replace(fact, content=passage)
 
 
-def read_anchored(chosen: Settings, folder: Path) -> HookFacts:
+def read_anchored(config: Settings, folder: Path) -> HookFacts:
     """Return the anchored facts of a folder's project and their newer facts, if code memory is in use."""
-    if not (_has_memory(chosen) and chosen.code_enabled != "off" and chosen.code_folder.is_dir()):
+    if not (_has_memory(config) and config.code_enabled != "off" and config.code_folder.is_dir()):
         return HookFacts(facts=[])
     try:
-        return _ask_memory(chosen, HookQuery(project=locate_project(chosen, folder).name, anchored=True))
+        return _ask_memory(config, HookQuery(project=locate_project(config, folder).name, anchored=True))
     except CortexError as error:
         error_log.write_line(settings.home(), f"facts about the code were left out: {error.message}")
         return HookFacts(facts=[])
 
 
-def _attach_anchors(chosen: Settings, event: Event, found: HookFacts, anchored: list[Fact]) -> HookFacts:
+def _attach_anchors(config: Settings, event: Event, found: HookFacts, anchored: list[Fact]) -> HookFacts:
     if not (anchored or stored.collect_records(found.facts)):
         return found
     from cortex.integrations.hooks import anchored_facts  # without anchors, code memory is not imported
 
-    return structs.replace(found, facts=anchored_facts.arrange_briefing(chosen, event, found, anchored))
+    return structs.replace(found, facts=anchored_facts.arrange_briefing(config, event, found, anchored))
 
 
-def _has_memory(chosen: Settings) -> bool:
-    return chosen.url is not None or any(stat_or_none(path) is not None for path in (chosen.db, chosen.private_db))
+def _has_memory(config: Settings) -> bool:
+    return config.url is not None or any(stat_or_none(path) is not None for path in (config.db, config.private_db))
 
 
 def _strip_markup(prompt: str) -> str:
@@ -198,59 +198,59 @@ def _strip_markup(prompt: str) -> str:
     return private_text.strip_client_text(terms.shorten_prompt(private_text.split_private(prompt)[0]))
 
 
-def _select_with_unsaved(chosen: Settings, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
+def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
     from cortex.integrations.hooks import unsaved_notes  # parses the notes, which rarely change
 
     # Read the changes first, so that one that is saved meanwhile appears in at least one of the two results.
-    changes = unsaved_notes.read_changes(chosen, unsaved, event.host)
-    found = _select(chosen, event, query) if _has_memory(chosen) else HookFacts(facts=[])
+    changes = unsaved_notes.read_changes(config, unsaved, event.host)
+    found = _select(config, event, query) if _has_memory(config) else HookFacts(facts=[])
     return unsaved_notes.apply_changes(found, changes, query.project)
 
 
-def _select(chosen: Settings, event: Event, query: HookQuery) -> HookFacts:
+def _select(config: Settings, event: Event, query: HookQuery) -> HookFacts:
     """Return the facts for a query, except those that the client already reads in its own files."""
-    place = document_naming.naming_context(event.folder, query.project, shared=chosen.url is not None)
+    place = document_naming.naming_context(event.folder, query.project, shared=config.url is not None)
     files, own_tag = InstructionFiles(event.host, place), captured.find_own_tag(event.host)
-    found = _ask_memory(chosen, structs.replace(query, without_documents=tuple(files.documents)), own_tag)
+    found = _ask_memory(config, structs.replace(query, without_documents=tuple(files.documents)), own_tag)
     # A local server does not know the client, so filter out the client's own notes here.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not files.contain(fact)]
     return structs.replace(found, facts=arranging.put_later_first(facts, found))
 
 
-def _ask_memory(chosen: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
+def _ask_memory(config: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
     """Select from the shared facts, and from the private database if there is one."""
-    with closing(HookFiles(chosen, without_tag)) as files:
+    with closing(HookFiles(config, without_tag)) as files:
         if not files.has_private():
-            if chosen.url is None and stat_or_none(chosen.db) is None:
+            if config.url is None and stat_or_none(config.db) is None:
                 return HookFacts(facts=[])
-            return _ask_shared(chosen, files, query, hides_user=False)
+            return _ask_shared(config, files, query, hides_user=False)
         hides_user = files.keeps_user()
-        if chosen.url is None and stat_or_none(chosen.db) is None:
+        if config.url is None and stat_or_none(config.db) is None:
             return files.select_facts(query, private=True)
-        private = files.select_facts(query, private=True, links=chosen.url is not None)
-        shared = _ask_shared(chosen, files, query, hides_user=hides_user, links=False)
+        private = files.select_facts(query, private=True, links=config.url is not None)
+        shared = _ask_shared(config, files, query, hides_user=hides_user, links=False)
         # A local server searches both databases, and has already left out other people's facts.
-        is_routed = chosen.url is None and query.project != USER
+        is_routed = config.url is None and query.project != USER
         merged = merge_hook_facts(
             shared, private, hides_user=hides_user and not is_routed, by_type=query.prompt is None
         )
-        return merged if chosen.url is not None else files.link_files(merged, query, hides_user=hides_user)
+        return merged if config.url is not None else files.link_files(merged, query, hides_user=hides_user)
 
 
 def _ask_shared(
-    chosen: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool, links: bool = True
+    config: Settings, files: HookFiles, query: HookQuery, *, hides_user: bool, links: bool = True
 ) -> HookFacts:
     """Query the configured server or the database. For a prompt, prefer a local server, since it has the model."""
-    if query.prompt and invocation.CURRENT.get().is_forwarded and (found := _select_semantically(chosen, files, query)):
+    if query.prompt and invocation.CURRENT.get().is_forwarded and (found := _select_semantically(config, files, query)):
         return found
-    local = node_file.find_node(chosen.db) if chosen.url is None and query.prompt else None
-    if chosen.url is None and local is None:
+    local = node_file.find_node(config.db) if config.url is None and query.prompt else None
+    if config.url is None and local is None:
         return files.select_facts(query, hides_user=hides_user, links=links)
     from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading the database
 
     try:
-        return recall_from_node.select_facts(chosen, query, local)
+        return recall_from_node.select_facts(config, query, local)
     except CortexError as error:
         if local is None:
             raise
@@ -258,15 +258,15 @@ def _ask_shared(
         return files.select_facts(query, hides_user=hides_user, links=links)
 
 
-def _select_semantically(chosen: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
+def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
     """Select with the resident process's model. Return None if only full-text search is possible."""
     from cortex.integrations.hooks import recall_by_meaning
     from cortex.retrieval.embed import choose  # the resident process has already imported both
 
-    if chosen.embedder_kind != "local" or choose.why_unavailable(chosen) or not files.is_migrated():
+    if config.embedder_kind != "local" or choose.why_unavailable(config) or not files.is_migrated():
         return None
     try:
-        return recall_by_meaning.select_facts(chosen, query)
+        return recall_by_meaning.select_facts(config, query)
     except CortexError as error:
         error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
         return None

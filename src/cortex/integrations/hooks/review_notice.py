@@ -28,15 +28,15 @@ RECOUNT_SECONDS = 3_600
 def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
     """Return the line if enough items are waiting and it was not shown this week."""
     try:
-        chosen = settings.load(flags=flags, cwd=event.folder)
+        config = settings.load(flags=flags, cwd=event.folder)
     except Forbidden:  # the briefing has already explained this
         return None
-    path = settings.home() / "hooks" / "review" / ids.uuid8(chosen.url or str(chosen.db))
+    path = settings.home() / "hooks" / "review" / ids.uuid8(config.url or str(config.db))
     if 0 < _read_due(path) - time.time() <= MENTION_SECONDS:
         return None
-    count = _count_waiting(chosen, locate_project(chosen, event.folder).name)
+    count = _count_waiting(config, locate_project(config, event.folder).name)
     is_long = count >= limits.REVIEW_MENTION_ITEMS
-    if is_long or chosen.url is not None:
+    if is_long or config.url is not None:
         try:
             folders.make_folder(settings.home(), "review")
             path.write_text(str(time.time() + (MENTION_SECONDS if is_long else NODE_ASKED_SECONDS)), encoding="ascii")
@@ -52,22 +52,22 @@ def _read_due(path: Path) -> float:
         return 0.0
 
 
-def _count_waiting(chosen: Settings, project: str) -> int:
+def _count_waiting(config: Settings, project: str) -> int:
     count = 0
-    if chosen.url is not None:
+    if config.url is not None:
         from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading a database
 
         with suppress(CortexError):  # the server is slow, or too old to have a review queue
-            count = recall_from_node.count_review(chosen, project)
-    with closing(HookFiles(chosen)) as files, files.read_sources(HookQuery(project=project)) as reading:
+            count = recall_from_node.count_review(config, project)
+    with closing(HookFiles(config)) as files, files.read_sources(HookQuery(project=project)) as reading:
         if reading is None:
             return count
         sources, now = reading
-        record = settings.home() / "hooks" / "review-counts" / ids.uuid8(f"{chosen.db} {project}")
+        record = settings.home() / "hooks" / "review-counts" / ids.uuid8(f"{config.db} {project}")
         revisions = sum(integer(source.tx, "SELECT coalesce(max(id), 0) FROM revision") for source in sources)
-        if chosen.url is None and _is_still_short(record, revisions):
+        if config.url is None and _is_still_short(record, revisions):
             return 0
-        count += _count_in_files(sources, now, chosen.agent or machine.user_name(), count)
+        count += _count_in_files(sources, now, config.agent or machine.user_name(), count)
     with suppress(OSError):  # the next session counts again
         folders.make_folder(settings.home(), "review-counts")
         record.write_text(f"{time.time():.0f} {count} {revisions}", encoding="ascii")

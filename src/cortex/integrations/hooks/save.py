@@ -59,38 +59,38 @@ def save_waiting(home: Path) -> set[Path]:
         try:
             with save_queue.claim_entry(path) as entry:
                 if entry is not None:
-                    chosen = asyncio.run(_save_entry(home, entry))
-                    memories[chosen.db, chosen.url] = chosen
+                    config = asyncio.run(_save_entry(home, entry))
+                    memories[config.db, config.url] = config
         # one entry must not block the others, and `cortex doctor` reports the error
         except Exception as error:  # noqa: BLE001
             failed.add(path)
             reason = error if isinstance(error, CortexError | OSError) else repr(error)
             error_log.write_line(home, f"{_SUBJECTS.get(type(entry), 'a session')} is not saved yet: {reason}")
-    for chosen in memories.values():
+    for config in memories.values():
         try:
-            asyncio.run(_finish(chosen))
+            asyncio.run(_finish(config))
         except CortexError as error:
             error_log.write_line(home, f"new facts are not embedded and linked yet: {error.message}")
     sessions.forget_old(home)
     return failed
 
 
-async def _finish(chosen: Settings) -> None:
+async def _finish(config: Settings) -> None:
     """Embed and link the new facts, so that the next session's hooks need no model.
 
     Also create the shared database next to a private one, since commands such as `retract` need it.
     """
-    has_private = chosen.private_db.exists()
-    if chosen.url is None and (has_private or chosen.db.exists()):
-        app = open_app(chosen, face="cli", cwd=chosen.home)
+    has_private = config.private_db.exists()
+    if config.url is None and (has_private or config.db.exists()):
+        app = open_app(config, face="cli", cwd=config.home)
     elif has_private:
-        app = open_private_app(chosen, face="cli", cwd=chosen.home)
+        app = open_private_app(config, face="cli", cwd=config.home)
     else:
         return
     with closing(app):
         await catch_up(app.context, for_ms=CATCH_UP_MS)
         indexes = [app.context.semantic_index]
-        if chosen.url is None and has_private:
+        if config.url is None and has_private:
             indexes.append((await app.context.private.open()).semantic_index)
     # An index keeps its error only in memory, so raise it to get it logged. A missing model is not an error.
     for index in indexes:
@@ -101,30 +101,30 @@ async def _finish(chosen: Settings) -> None:
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
     """Save one entry, and return the settings of its memory."""
     folder = Path(entry.folder) if isinstance(entry, QueuedSession) else home
-    chosen = settings.load(flags=entry.flags, environ=_build_environment(entry), cwd=folder)
+    config = settings.load(flags=entry.flags, environ=_build_environment(entry), cwd=folder)
     if isinstance(entry, QueuedRule):
-        await save_private.save_rule(chosen, entry)
+        await save_private.save_rule(config, entry)
     elif isinstance(entry, QueuedCandidate):
-        await save_private.save_candidate(chosen, entry)
+        await save_private.save_candidate(config, entry)
     elif isinstance(entry, QueuedFolders):
-        await save_private.save_folders(chosen, entry)
+        await save_private.save_folders(config, entry)
     else:
-        await _save_session(home, chosen, entry)
-    return chosen
+        await _save_session(home, config, entry)
+    return config
 
 
-async def _save_session(home: Path, chosen: Settings, session: QueuedSession) -> None:
+async def _save_session(home: Path, config: Settings, session: QueuedSession) -> None:
     log = _read_session_log(session)
     forgotten: list[str] = []
     try:
         if lessons := session_summary.collect_lessons(log):
-            forgotten = await save_private.save_lessons(chosen, session, lessons)
+            forgotten = await save_private.save_lessons(config, session, lessons)
     except (Invalid, TooLarge) as error:  # a retry would be rejected too
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
     finally:  # save the episode even if the private database is damaged
         summary = session_summary.summarize(clients.BY_NAME[session.host].title, log, Path(session.folder), forgotten)
         if summary is not None:
-            await _save_episode(home, chosen, session, log, summary)
+            await _save_episode(home, config, session, log, summary)
 
 
 def _to_instant(time: str | None) -> Instant | None:
@@ -132,15 +132,15 @@ def _to_instant(time: str | None) -> Instant | None:
 
 
 async def _save_episode(
-    home: Path, chosen: Settings, session: QueuedSession, log: SessionLog, summary: SessionSummary
+    home: Path, config: Settings, session: QueuedSession, log: SessionLog, summary: SessionSummary
 ) -> None:
     folder = Path(session.folder)
-    place = chosen.url or str(chosen.db)
-    with sessions.session_state(home, session.session) as remembered:
-        known_id = remembered.episode if remembered.place == place else None
-    episode = describe_episode(chosen, session.host, folder, log, summary)
-    async with _open_memory(chosen, folder) as memory:
-        if await _is_shared(chosen, memory):
+    place = config.url or str(config.db)
+    with sessions.session_state(home, session.session) as state:
+        known_id = state.episode if state.place == place else None
+    episode = describe_episode(config, session.host, folder, log, summary)
+    async with _open_memory(config, folder) as memory:
+        if await _is_shared(config, memory):
             summary = structs.replace(summary, asked=[])
         try:
             fact_id = await _store_or_revise(memory, session, summary, episode, known_id)
@@ -149,20 +149,20 @@ async def _save_episode(
             error_log.write_line(home, f"a session was not saved: {error.message}")
             return
         if fact_id != known_id:
-            project = settings.default_project(chosen, folder)
-            activity.record_capture(chosen, session.host, session.session, project, [fact_id])
-        if episode and (episode.outcome != "unknown" or is_rollback(episode.task)) and uses_code_memory(chosen):
+            project = settings.default_project(config, folder)
+            activity.record_capture(config, session.host, session.session, project, [fact_id])
+        if episode and (episode.outcome != "unknown" or is_rollback(episode.task)) and uses_code_memory(config):
             await _draw_patterns(memory, home)
-    with sessions.session_state(home, session.session) as remembered:
-        remembered.place, remembered.episode = place, fact_id
-    hub_sync.start_sync(chosen, always=True)
+    with sessions.session_state(home, session.session) as state:
+        state.place, state.episode = place, fact_id
+    hub_sync.start_sync(config, always=True)
 
 
-async def _is_shared(chosen: Settings, memory: _Memory) -> bool:
+async def _is_shared(config: Settings, memory: _Memory) -> bool:
     """Check whether facts leave this machine, because the memory is on a server, hub, device or cluster member."""
-    if isinstance(memory, Client) or chosen.hub_url or chosen.cluster_peers:
+    if isinstance(memory, Client) or config.hub_url or config.cluster_peers:
         return True
-    if chosen.hub_file.exists() or chosen.roster_path.exists():
+    if config.hub_file.exists() or config.roster_path.exists():
         return True
     return bool(await memory.context.database.read(hub_state.list_devices))
 
@@ -183,12 +183,12 @@ def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
 
 def _read_session_log(session: QueuedSession) -> SessionLog:
     """Read the session's transcript, and add the event's prompt and answer for clients that keep none."""
-    happened = transcripts.read(Path(session.transcript)) if session.transcript else SessionLog()
-    if session.prompt and not happened.prompts:
-        happened.asked(session.prompt)
+    log = transcripts.read(Path(session.transcript)) if session.transcript else SessionLog()
+    if session.prompt and not log.prompts:
+        log.asked(session.prompt)
     if session.answer:
-        happened.answered(session.answer)
-    return happened
+        log.answered(session.answer)
+    return log
 
 
 async def _store_or_revise(
@@ -222,25 +222,25 @@ async def _store_or_revise(
 
 
 @asynccontextmanager
-async def _open_memory(chosen: Settings, folder: Path) -> AsyncIterator[_Memory]:
-    if chosen.url is not None:
-        async with Client(await _choose_permitted_agent(chosen, folder), folder) as node:
+async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]:
+    if config.url is not None:
+        async with Client(await _choose_permitted_agent(config, folder), folder) as node:
             yield node
         return
-    app = open_app(chosen, face="cli", cwd=folder)
+    app = open_app(config, face="cli", cwd=folder)
     try:
         yield app
     finally:
         app.close()
 
 
-async def _choose_permitted_agent(chosen: Settings, folder: Path) -> Settings:
+async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
     """Return the settings with an agent name that the server accepts for their API key."""
     try:
-        async with Client(chosen, folder) as node:
+        async with Client(config, folder) as node:
             await node.call(ListProjects())
     except Forbidden:
         # The API key belongs to another agent, or this agent has its own keys. Without a name, the server uses the
         # key's agent.
-        return structs.replace(chosen, agent=None)
-    return chosen
+        return structs.replace(config, agent=None)
+    return config

@@ -30,10 +30,10 @@ from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
 
-async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
+async def save_lessons(config: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
     """Store the new lessons, up to the session's limit. Return the lessons that were erased with `forget`."""
-    with sessions.session_state(chosen.home, session.session) as remembered:
-        limit = session_summary.SESSION_LESSONS_MAX - remembered.lessons
+    with sessions.session_state(config.home, session.session) as state:
+        limit = session_summary.SESSION_LESSONS_MAX - state.lessons
     facts = [
         NewFact(
             content=lesson.text,
@@ -45,16 +45,16 @@ async def save_lessons(chosen: Settings, session: QueuedSession, lessons: list[L
         )
         for lesson in lessons
     ]
-    async with _open(chosen) as ctx:
+    async with _open(config) as ctx:
         unused = await ctx.database.read(partial(_list_unused_ids, project=ctx.caller.project, lessons=lessons))
         stored = await capturing.store_lessons(ctx, facts, limit)
         new = await ctx.database.read(lambda tx: [one for one in unused if captured.is_used(tx, one)])
-        activity.record_capture(chosen, session.host, session.session, ctx.caller.project, new)
+        activity.record_capture(config, session.host, session.session, ctx.caller.project, new)
         forgotten = await ctx.database.read(
             lambda tx: [one.text for one in lessons if captured.is_forgotten_lesson(tx, ctx.caller.project, one.text)]
         )
-    with sessions.session_state(chosen.home, session.session) as remembered:
-        remembered.lessons += stored
+    with sessions.session_state(config.home, session.session) as state:
+        state.lessons += stored
     return forgotten
 
 
@@ -63,12 +63,12 @@ def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
     return [fact_id for fact_id in lesson_ids if not captured.is_used(tx, fact_id)]
 
 
-async def save_rule(chosen: Settings, rule: QueuedRule) -> None:
+async def save_rule(config: Settings, rule: QueuedRule) -> None:
     """Store a rule under the id that the hook has announced."""
     fact = NewFact(
         content=rule.text, type=rule.type, tags=[captured.RULE_TAG], source=rule.host, valid_from=Instant(rule.at)
     )
-    async with _open(chosen) as ctx:
+    async with _open(config) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
         find = partial(captured.find_waiting_candidate, project=ctx.caller.project, text=_read_statement(rule.text))
         # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
@@ -76,7 +76,7 @@ async def save_rule(chosen: Settings, rule: QueuedRule) -> None:
             await forget.run(ctx, ForgetFact(id=candidate_id))
 
 
-async def save_candidate(chosen: Settings, candidate: QueuedCandidate) -> None:
+async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
     """Store a candidate as an already expired fact, unless the project ever had it or now has it as a rule."""
     fact = NewFact(
         content=candidate.text,
@@ -87,7 +87,7 @@ async def save_candidate(chosen: Settings, candidate: QueuedCandidate) -> None:
         valid_until=Deadline(times.later(candidate.at, seconds=1e-6)),
     )
     statement = _read_statement(candidate.text)
-    async with _open(chosen) as ctx:
+    async with _open(config) as ctx:
         filters = lookup.Filters(projects=(ctx.caller.project,), tags=(captured.RULE_TAG,))
 
         def choose_id(tx: Tx) -> str | None:
@@ -105,19 +105,19 @@ def _read_statement(rule: str) -> str:
     return rules.strip_framing(rule).casefold()
 
 
-async def save_folders(chosen: Settings, queued: QueuedFolders) -> None:
+async def save_folders(config: Settings, queued: QueuedFolders) -> None:
     """Update the facts of the memory folders. Empty folders do not create a private database."""
     root = Path(queued.root)
     stamp = memory_folders.compute_stamp(queued.folders)  # first, so that any later change is noticed
-    changes = FolderChanges() if chosen.private_db.exists() else compare_folders(None, queued.folders, root)
-    if changes.changed or chosen.private_db.exists():
-        async with _open(chosen) as ctx:
+    changes = FolderChanges() if config.private_db.exists() else compare_folders(None, queued.folders, root)
+    if changes.changed or config.private_db.exists():
+        async with _open(config) as ctx:
             changes = await ctx.database.read(partial(compare_folders, folders=queued.folders, root=root))
             await _apply_changes(ctx, changes)
-    if not memory_folders.is_saved(chosen, root, stamp):
+    if not memory_folders.is_saved(config, root, stamp):
         for path, reason in changes.unread.items():
-            error_log.write_line(chosen.home, f"skipped the memory notes in {path}: {reason}")
-        memory_folders.mark_saved(chosen, root, stamp)
+            error_log.write_line(config.home, f"skipped the memory notes in {path}: {reason}")
+        memory_folders.mark_saved(config, root, stamp)
 
 
 async def _apply_changes(ctx: Context, changes: FolderChanges) -> None:
@@ -164,8 +164,8 @@ def _add_origin(fact: Fact | None, origin: NoteOrigin) -> dict[str, object]:
 
 
 @asynccontextmanager
-async def _open(chosen: Settings) -> AsyncIterator[Context]:
-    app = open_private_app(chosen, face="cli", cwd=chosen.home)
+async def _open(config: Settings) -> AsyncIterator[Context]:
+    app = open_private_app(config, face="cli", cwd=config.home)
     try:
         yield app.context
     finally:

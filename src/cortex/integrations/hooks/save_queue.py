@@ -128,10 +128,10 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
     if not event.session or not (event.transcript or event.prompt):
         return False  # the client reported nothing to save
     now = time.time()
-    with sessions.session_state(home, event.session) as remembered:
-        if not always and 0 <= now - remembered.saved < HOOK_SAVE_SECONDS and not _has_lesson(event.answer):
+    with sessions.session_state(home, event.session) as state:
+        if not always and 0 <= now - state.saved < HOOK_SAVE_SECONDS and not _has_lesson(event.answer):
             return False
-        remembered.saved = now
+        state.saved = now
     prompt, answer = event.prompt, event.answer
     if "private" in prompt.lower():
         from cortex.importers.transcripts.private_text import PrivateWords, split_private  # few prompts need it
@@ -170,11 +170,11 @@ def settle_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
 
     agent = clients.agent_name(event.host)
     try:
-        chosen = settings.load(flags=flags, cwd=event.folder)
+        config = settings.load(flags=flags, cwd=event.folder)
     except CortexError:
         return {**flags, "agent": agent}  # the saving process gets the same error and logs it
-    memory = {"db": str(chosen.db)} if chosen.url is None else {"url": chosen.url}
-    return {**memory, "project": locate_project(chosen, event.folder).name, "agent": chosen.agent or agent}
+    memory = {"db": str(config.db)} if config.url is None else {"url": config.url}
+    return {**memory, "project": locate_project(config, event.folder).name, "agent": config.agent or agent}
 
 
 def queued_paths(home: Path) -> set[Path]:

@@ -106,18 +106,16 @@ class _Screen:
         ]
 
 
-def summarize(title: str, happened: SessionLog, folder: Path, forgotten: Sequence[str] = ()) -> SessionSummary | None:
+def summarize(title: str, log: SessionLog, folder: Path, forgotten: Sequence[str] = ()) -> SessionSummary | None:
     """Summarize a session of the client `title`, or return None if nothing was written, committed or found.
 
     Private text is left out, with every file, commit and sentence that may quote it. So are `forgotten` lessons.
     """
-    screen = _Screen(happened, forgotten)
-    files = [
-        path for path in (_make_relative(path, folder) for path in happened.files) if not screen.private.are_in(path)
-    ]
-    commits = screen.list_commits(happened)
+    screen = _Screen(log, forgotten)
+    files = [path for path in (_make_relative(path, folder) for path in log.files) if not screen.private.are_in(path)]
+    commits = screen.list_commits(log)
     has_changes = bool(files or commits)
-    outcomes = _choose_outcomes(happened, screen, has_changes=has_changes)
+    outcomes = _choose_outcomes(log, screen, has_changes=has_changes)
     if not (has_changes or outcomes):
         return None
     paths = [_shorten(path, EPISODE_PATH_CHARS) for path in files[-EPISODE_FILES:]]
@@ -132,14 +130,14 @@ def summarize(title: str, happened: SessionLog, folder: Path, forgotten: Sequenc
         if token_count.count(content) <= EPISODE_TOKENS:
             break
     answer = outcomes[-1].prose if outcomes else ""
-    prompts = (screen.rules.remove_from(screen.remove_secrets(prompt)) for prompt in happened.prompts)
+    prompts = (screen.rules.remove_from(screen.remove_secrets(prompt)) for prompt in log.prompts)
     return SessionSummary(
         content,
         _choose_prompts(list(filter(None, prompts))),
         files,
         _shorten(answer, EPISODE_PROMPT_CHARS),
         [_shorten(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
-        outcomes[-1].turn.at if outcomes else happened.read_time(),
+        outcomes[-1].turn.at if outcomes else log.read_time(),
     )
 
 

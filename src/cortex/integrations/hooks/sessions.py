@@ -59,10 +59,10 @@ def session_state(home: Path, session: str) -> Iterator[Session]:
         with file_lock.locked(handle, "a session's hook state"):
             os.lseek(handle, 0, os.SEEK_SET)  # on Windows, locking moves the file position
             stored = os.read(handle, HOOK_SESSION_BYTES_MAX)
-            remembered = _read(stored)
-            yield remembered
+            state = _read(stored)
+            yield state
             invocation.require_client()
-            if (changed := msgspec.json.encode(remembered)) != stored:
+            if (changed := msgspec.json.encode(state)) != stored:
                 os.lseek(handle, 0, os.SEEK_SET)
                 os.ftruncate(handle, 0)
                 os.write(handle, changed)
@@ -70,38 +70,38 @@ def session_state(home: Path, session: str) -> Iterator[Session]:
         os.close(handle)
 
 
-def is_second(remembered: Session, source: str) -> bool:
+def is_second(state: Session, source: str) -> bool:
     """Check whether the same event was handled a moment ago. If not, record it as handled now.
 
     A client that runs another client's hooks as well as its own reports every event twice.
     """
     now = time.time()
-    if remembered.source == source and 0 <= now - remembered.asked < HOOK_TWICE_SECONDS:
+    if state.source == source and 0 <= now - state.asked < HOOK_TWICE_SECONDS:
         return True
-    remembered.asked, remembered.source = now, source
+    state.asked, state.source = now, source
     return False
 
 
-def add_told(remembered: Session, checksums: list[int]) -> bool:
+def add_told(state: Session, checksums: list[int]) -> bool:
     """Record what the model is shown, and return whether any of it is new."""
-    unseen = set(checksums).difference(remembered.told)
-    remembered.told = [*remembered.told, *unseen][-HOOK_TOLD_MAX:]
+    unseen = set(checksums).difference(state.told)
+    state.told = [*state.told, *unseen][-HOOK_TOLD_MAX:]
     return bool(unseen)
 
 
-def reset_context(remembered: Session, transcript: str) -> None:
+def reset_context(state: Session, transcript: str) -> None:
     """Record that the model has lost its context, as in a compaction."""
-    remembered.told, remembered.context_start = [], 0
+    state.told, state.context_start = [], 0
     if transcript:
         with suppress(OSError):  # a new session has no transcript yet
-            remembered.context_start = Path(transcript).stat().st_size
+            state.context_start = Path(transcript).stat().st_size
 
 
 def forget_answers(home: Path, session: str, subagent: str) -> None:
     """Reset the state, since the last reply may have been lost. Showing a fact twice is better than never."""
     for name in (session, name_code_session(session, subagent)):
-        with session_state(home, name) as remembered:
-            remembered.told, remembered.source, remembered.last_cue = [], "", (0, 0.0)
+        with session_state(home, name) as state:
+            state.told, state.source, state.last_cue = [], "", (0, 0.0)
 
 
 def name_code_session(session: str, subagent: str) -> str:

@@ -204,17 +204,17 @@ def _list_possible_messages(command: str) -> set[str]:
 
 def read(path: Path) -> SessionLog:
     """Parse a transcript. A missing one gives an empty log, and an unreadable one raises OSError."""
-    happened = SessionLog()
+    log = SessionLog()
     if not path.is_file():
-        return happened  # clients also name transcripts for sessions that they do not save
+        return log  # clients also name transcripts for sessions that they do not save
     for line in _read_lines(path):
         # A line may be truncated because the client is still writing it, or be nested too deeply.
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             entry = msgspec.json.decode(line)
             if isinstance(entry, Mapping):
-                _parse_line(entry, happened)
-    happened.known = bool(happened.prompts or happened.private)
-    return happened
+                _parse_line(entry, log)
+    log.known = bool(log.prompts or log.private)
+    return log
 
 
 def _read_lines(path: Path) -> Iterator[bytes]:
@@ -229,45 +229,45 @@ def _read_lines(path: Path) -> Iterator[bytes]:
         yield from file.read(HOOK_TRANSCRIPT_BYTES_MAX).split(b"\n")
 
 
-def _parse_line(line: _Line, happened: SessionLog) -> None:
-    happened.note_time(text_of(line, "timestamp"))
+def _parse_line(line: _Line, log: SessionLog) -> None:
+    log.note_time(text_of(line, "timestamp"))
     message = find_message(line)
     if message is not None and not (message.aside or message.raw):
-        _parse_message(message.role, message.content, happened)
+        _parse_message(message.role, message.content, log)
     if isinstance(payload := line.get("payload"), Mapping):
-        _parse_codex_payload(payload, happened)
+        _parse_codex_payload(payload, log)
     elif line.get("type") == "gemini":
         for call in list_objects(line.get("toolCalls")):
-            happened.called(text_of(call, "id"), text_of(call, "name"), call.get("args"))
-            happened.returned(text_of(call, "id"), call.get("result"))
+            log.called(text_of(call, "id"), text_of(call, "name"), call.get("args"))
+            log.returned(text_of(call, "id"), call.get("result"))
             if call.get("status") in ("error", "cancelled"):
-                happened.finish_call(text_of(call, "id"), failed=True)
+                log.finish_call(text_of(call, "id"), failed=True)
 
 
-def _parse_message(role: object, content: object, happened: SessionLog) -> None:
-    add_text = happened.asked if role == "user" else happened.answered
+def _parse_message(role: object, content: object, log: SessionLog) -> None:
+    add_text = log.asked if role == "user" else log.answered
     if isinstance(content, str):
         add_text(content)
     for part in list_objects(content):
         if part.get("type") == "tool_use":
-            happened.called(text_of(part, "id"), text_of(part, "name"), part.get("input"))
+            log.called(text_of(part, "id"), text_of(part, "name"), part.get("input"))
         elif part.get("type") == "tool_result":
-            happened.returned(text_of(part, "tool_use_id"), part.get("content"))
-            happened.finish_call(text_of(part, "tool_use_id"), failed=part.get("is_error") is True)
+            log.returned(text_of(part, "tool_use_id"), part.get("content"))
+            log.finish_call(text_of(part, "tool_use_id"), failed=part.get("is_error") is True)
         elif text := text_of(part, "text"):
             add_text(text)
 
 
-def _parse_codex_payload(payload: _Line, happened: SessionLog) -> None:
+def _parse_codex_payload(payload: _Line, log: SessionLog) -> None:
     item = payload.get("item")
     if payload.get("type") == "item_completed" and isinstance(item, Mapping):
         if item.get("type") == "FileChange" and isinstance(item.get("changes"), Mapping):
-            happened.add_files(map(str, item["changes"]))
+            log.add_files(map(str, item["changes"]))
         elif item.get("type") == "CommandExecution":
-            happened.called("", "", {"command": str(item.get("command"))})
-            happened.returned("", item.get("aggregated_output"))
+            log.called("", "", {"command": str(item.get("command"))})
+            log.returned("", item.get("aggregated_output"))
     elif payload.get("type") in ("function_call", "custom_tool_call"):
         arguments = payload.get("input") or payload.get("arguments")
         if isinstance(arguments, str) and arguments.startswith("{"):
             arguments = msgspec.json.decode(arguments)
-        happened.called("", text_of(payload, "name"), arguments)
+        log.called("", text_of(payload, "name"), arguments)

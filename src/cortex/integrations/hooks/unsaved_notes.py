@@ -22,10 +22,10 @@ UNSAVED_SECONDS = 0.5
 UNSAVED_NOTES_MAX = 30
 
 
-def read_changes(chosen: Settings, queued: QueuedFolders, client: str) -> FolderChanges:
+def read_changes(config: Settings, queued: QueuedFolders, client: str) -> FolderChanges:
     """Compare the other clients' folders with the private database."""
     others = [folder for folder in queued.folders if folder.client != client]
-    with closing(HookFiles(chosen)) as files, files.read_private() as tx:
+    with closing(HookFiles(config)) as files, files.read_private() as tx:
         return compare_folders(tx, others, Path(queued.root), deadline=time.monotonic() + UNSAVED_SECONDS)
 
 

@@ -1,6 +1,6 @@
-"""Votes, agents and the verification of votes as compact Markdown; hashes and promises are in the structured content.
+"""Votes, agents and vote verification as compact Markdown. Hashes and promises are only in structured content.
 
-Every text that a caller gave stands in quotes, on its line.
+Every text from a caller is quoted on one line.
 """
 
 from collections.abc import Iterable, Iterator
@@ -22,51 +22,51 @@ from cortex.ops.votes.tally import Tally
 
 
 def format_response(response: object, now: datetime) -> list[str]:
-    """The lines of a response about votes and agents; none for any other."""
+    """Return the lines for a response about votes or agents, or [] for any other response."""
     match response:
         case CountedVote():
-            return vote(response)
+            return format_vote(response)
         case CountedVotes():
-            return batch(response)
+            return format_batch(response)
         case FactVotes():
-            return votes(response, now)
+            return format_votes(response, now)
         case AgentList():
-            return agents(response)
+            return format_agents(response)
         case VoteHistory():
-            return history(response)
+            return format_history(response)
         case VotesReport():
-            return verification(response)
+            return format_verification(response)
         case _:
             return []
 
 
-def vote(done: CountedVote) -> list[str]:
-    """A vote, where the fact stands with it, and what to know of it."""
-    return [_cast(done), *verdict_lines(done), *_noted(done.notes)]
+def format_vote(counted_vote: CountedVote) -> list[str]:
+    """Format a vote, the fact's resulting verdict, and any notes."""
+    return [_format_counted(counted_vote), *format_verdict(counted_vote), *_format_notes(counted_vote.notes)]
 
 
-def batch(done: CountedVotes) -> list[str]:
+def format_batch(batch: CountedVotes) -> list[str]:
     return [
         line
-        for each in done.votes
-        for line in (_cast(each), f"  {lines.describe_verdict(each)}", *_noted(each.notes, "  "))
+        for each in batch.votes
+        for line in (_format_counted(each), f"  {lines.describe_verdict(each)}", *_format_notes(each.notes, "  "))
     ]
 
 
-def _cast(done: CountedVote) -> str:
-    before = "Counted before: " if done.repeated else ""
-    said = lines.describe_vote(done.vote)
-    if done.queued:
-        return f"Queued: {label(done.agent)} {said} on {short(done.fact)} r{done.revision}, vote_id {done.vote_id}"
-    where = f"on {short(done.fact)} r{done.revision}, entry {done.entry}, vote_id {done.vote_id}"
-    who = f"{label(done.agent)} ({done.level}{lines.describe_custody(done.custody)})"
-    return f"{before}{who} {said} {where}: {lines.describe_weight(done)}"
+def _format_counted(counted_vote: CountedVote) -> str:
+    before = "Already counted: " if counted_vote.repeated else ""
+    action = lines.describe_vote(counted_vote.vote)
+    if counted_vote.queued:
+        return f"Queued: {label(counted_vote.agent)} {action} on {short(counted_vote.fact)} r{counted_vote.revision}, vote_id {counted_vote.vote_id}"
+    where = f"on {short(counted_vote.fact)} r{counted_vote.revision}, entry {counted_vote.entry}, vote_id {counted_vote.vote_id}"
+    who = f"{label(counted_vote.agent)} ({counted_vote.level}{lines.describe_custody(counted_vote.custody)})"
+    return f"{before}{who} {action} {where}: {lines.describe_weight(counted_vote)}"
 
 
-def verdict_lines(found: Tally) -> list[str]:
-    """Where a fact stands, and what a verdict lacks."""
-    heading = f"Fact {short(found.fact)} r{found.revision}: {lines.describe_verdict(found)}"
-    return [heading, *list_pending(found.missing, found.due)]
+def format_verdict(tally: Tally) -> list[str]:
+    """Format a fact's verdict and any conditions that are still missing."""
+    heading = f"Fact {short(tally.fact)} r{tally.revision}: {lines.describe_verdict(tally)}"
+    return [heading, *list_pending(tally.missing, tally.due)]
 
 
 def list_pending(missing: list[str], due: str | None = None) -> list[str]:
@@ -77,66 +77,64 @@ def _capitalize(line: str) -> str:
     return line[:1].upper() + line[1:]
 
 
-def votes(found: FactVotes, now: datetime) -> list[str]:
-    """Where a fact stands, a person's word on it, and each vote."""
-    omissions = (_capitalize(line.strip()) for line in lines.list_omissions(found, "call again with a larger limit"))
-    return [*verdict_lines(found), *word(found.resolution, now), *cast(found.votes, now), *omissions]
+def format_votes(fact_votes: FactVotes, now: datetime) -> list[str]:
+    """Format a fact's verdict, its resolution and each vote."""
+    omissions = (
+        _capitalize(line.strip()) for line in lines.list_omissions(fact_votes, "call again with a larger limit")
+    )
+    return [*format_verdict(fact_votes), *word(fact_votes.resolution, now), *cast(fact_votes.votes, now), *omissions]
 
 
-def word(said: AdminResolution | None, now: datetime) -> list[str]:
-    """What a person said with the admin key; who held it is in no log."""
-    if said is None:
+def word(resolution: AdminResolution | None, now: datetime) -> list[str]:
+    """Format a resolution by the admin key. No log records which person held the key."""
+    if resolution is None:
         return []
-    why = "" if said.reason is None else f": {quote(said.reason)}"
-    return [f"{WORDS[said.truth]} by the admin key, whoever held it (entry {said.entry}, {age(said.at, now)}){why}"]
+    why = "" if resolution.reason is None else f": {quote(resolution.reason)}"
+    return [f"{WORDS[resolution.truth]} with the admin key (entry {resolution.entry}, {age(resolution.at, now)}){why}"]
 
 
-def cast(found: Iterable[ShownVote], now: datetime) -> list[str]:
-    """A line for each vote, its reason quoted."""
-    return [_shown(each, now) for each in found]
+def cast(shown_votes: Iterable[ShownVote], now: datetime) -> list[str]:
+    return [_format_shown_vote(each, now) for each in shown_votes]
 
 
-def _shown(each: ShownVote, now: datetime) -> str:
-    why = "" if each.reason is None else f": {quote(each.reason)}"
-    who = f"{label(each.agent)} ({each.level}{lines.describe_custody(each.custody)})"
-    said = "withdrew" if each.vote == 0 else f"{each.vote:+d}"
-    return f"- {said} by {who}, {lines.describe_weight(each)} (entry {each.entry}, {age(each.at, now)}){why}"
+def _format_shown_vote(shown_vote: ShownVote, now: datetime) -> str:
+    why = "" if shown_vote.reason is None else f": {quote(shown_vote.reason)}"
+    who = f"{label(shown_vote.agent)} ({shown_vote.level}{lines.describe_custody(shown_vote.custody)})"
+    action = "withdrew" if shown_vote.vote == 0 else f"{shown_vote.vote:+d}"
+    return f"- {action} by {who}, {lines.describe_weight(shown_vote)} (entry {shown_vote.entry}, {age(shown_vote.at, now)}){why}"
 
 
-def agents(found: AgentList) -> list[str]:
-    """A line for each agent."""
-    return _add_cursor([_agent(each) for each in found.agents] or ["No agents."], found.next)
+def format_agents(page: AgentList) -> list[str]:
+    return _add_cursor([_format_agent(each) for each in page.agents] or ["No agents."], page.next)
 
 
 def _add_cursor(page: list[str], cursor: str | None) -> list[str]:
     return page if cursor is None else [*page, f"More: call again with cursor {quote(cursor)}."]
 
 
-def _agent(each: AgentSummary) -> str:
-    sums = f"{counted(each.votes, 'vote')}, {counted(each.keys, 'key')}"
-    who = f"{label(each.name)} ({each.level}{lines.describe_custody(each.custody)})"
-    return f"- {who} reputation {each.reputation:.3f}, weight {each.weight:.3f}, {sums}"
+def _format_agent(agent: AgentSummary) -> str:
+    sums = f"{counted(agent.votes, 'vote')}, {counted(agent.keys, 'key')}"
+    who = f"{label(agent.name)} ({agent.level}{lines.describe_custody(agent.custody)})"
+    return f"- {who} reputation {agent.reputation:.3f}, weight {agent.weight:.3f}, {sums}"
 
 
-def history(found: VoteHistory) -> list[str]:
-    """A line for each entry of the votes log about a fact."""
-    return _add_cursor([_entry(each) for each in found.entries] or ["Nobody has voted on it."], found.next)
+def format_history(page: VoteHistory) -> list[str]:
+    """Format one line for each entry of the votes log about a fact."""
+    return _add_cursor([_format_entry(each) for each in page.entries] or ["Nobody has voted on it."], page.next)
 
 
-def _entry(each: VoteLogEntry) -> str:
-    on = "" if each.revision is None else f" on r{each.revision}"
-    why = "" if each.reason is None else f": {quote(each.reason)}"
-    if each.kind != "vote":
-        return (
-            f"- entry {each.entry}, {each.at}: {last_resolution.resolution_text(each.truth)} by the admin key{on}{why}"
-        )
-    who = f"{label(each.agent or '')} {lines.describe_vote(each.vote)}{on}"
-    weighed = f", weight {each.weight or 0:.3f}" if each.vote else ""
-    return f"- entry {each.entry}, {each.at}: {who}{weighed}{lines.describe_custody(each.custody)}{why}"
+def _format_entry(entry: VoteLogEntry) -> str:
+    on = "" if entry.revision is None else f" on r{entry.revision}"
+    why = "" if entry.reason is None else f": {quote(entry.reason)}"
+    if entry.kind != "vote":
+        return f"- entry {entry.entry}, {entry.at}: {last_resolution.resolution_text(entry.truth)} by the admin key{on}{why}"
+    who = f"{label(entry.agent or '')} {lines.describe_vote(entry.vote)}{on}"
+    weighed = f", weight {entry.weight or 0:.3f}" if entry.vote else ""
+    return f"- entry {entry.entry}, {entry.at}: {who}{weighed}{lines.describe_custody(entry.custody)}{why}"
 
 
-def verification(report: VotesReport) -> list[str]:
-    """The verdict, what was checked, and each finding; never more than was checked."""
+def format_verification(report: VotesReport) -> list[str]:
+    """Format the result, the checks and each finding, without claiming more than was checked."""
     details = []
     if report.origin is not None:
         details += [
@@ -145,12 +143,14 @@ def verification(report: VotesReport) -> list[str]:
             f"passes: {', '.join(report.passes)}",
         ]
     if report.texts_absent:
-        details.append(f"not compared: {counted(report.texts_absent, 'text')} voted on at another node and not held")
-    details.append(f"remembered outside the file: {report.memory}")
+        details.append(
+            f"not compared: {counted(report.texts_absent, 'text')} voted on at another node and not stored here"
+        )
+    details.append(f"remembered outside the database: {report.memory}")
     details += [*report_lines.list_outside_notes(report, quote), *report_lines.list_findings(report, quote)]
     return [f"{_capitalize(report_lines.describe_votes_outcome(report, quote))}.", *(f"- {line}" for line in details)]
 
 
-def _noted(notes: Iterable[str], indent: str = "") -> Iterator[str]:
+def _format_notes(notes: Iterable[str], indent: str = "") -> Iterator[str]:
     for note in notes:
         yield f"{indent}Note: {quote(note)}"

@@ -1,8 +1,8 @@
-"""Getting a local model: from Hugging Face, or from a file that is given.
+"""Fetching a local model from Hugging Face or from a local file.
 
-The download is left to Hugging Face's own client, run as a process of its own: so the mirror, proxy, cache and
-certificates set up for it count here too, it can be ended at any moment, and Cortex itself opens no connection.
-Whatever comes is believed for its SHA-256 alone.
+Hugging Face's own client does the download in a separate process. Its mirror, proxy, cache and certificate settings
+therefore apply, it can be stopped at any moment, and Cortex itself opens no connection. A file is trusted only if its
+SHA-256 matches.
 """
 
 import os
@@ -29,15 +29,15 @@ from cortex.retrieval.embed import model_files, model_install
 from cortex.retrieval.embed.model_files import LocalModel
 from cortex.retrieval.embed.model_install import DownloadedModel
 
-# Or twice the published weights, where that is more.
+# The limit is twice the size of the published weights if that is larger.
 MODEL_DOWNLOAD_BYTES_MAX = 256 << 20
 MODEL_LEFTOVER_SECONDS = 2 * limits.MODEL_PULL_SECONDS_MAX
-# Of what a program said that was to fetch the model: how much is read, and how much of its last complaint is told.
-MODEL_SAID_BYTES_MAX = 1 << 20
-MODEL_SAID_CHARS = 200
+# The bytes of the downloader's output that are read, and the characters of its last line that are shown.
+MODEL_OUTPUT_BYTES_MAX = 1 << 20
+MODEL_ERROR_CHARS = 200
 
-# The models are public, so no login is sent: an expired one would be refused. Only a mirror that demands one gets it.
-# What lies behind an error says more than the error: "connection refused" instead of "check your connection".
+# The models are public, and an expired login would be rejected, so a login is sent only to a mirror that demands one.
+# The script reports an error's cause, which is more useful: "connection refused" instead of "check your connection".
 _FROM_HUB = """
 import hashlib, os, shutil, sys
 from huggingface_hub import hf_hub_download, try_to_load_from_cache
@@ -70,13 +70,13 @@ _POLL_SECONDS = 0.1
 
 
 class Source(Struct, frozen=True):
-    """A place that has the model, and the command that puts it into a folder."""
+    """A source of the model, and the command that downloads it into a folder."""
 
     name: str
     command: Callable[[Path], list[str]]
 
 
-def _hub_source(model: LocalModel) -> Source:
+def _make_hub_source(model: LocalModel) -> Source:
     wanted = [part for file in (model.published, model.tokenizer) for part in (file.name, file.sha256)]
     return Source(
         f"{model.repository} on Hugging Face",
@@ -85,9 +85,9 @@ def _hub_source(model: LocalModel) -> Source:
 
 
 class PullDeadline(Struct, frozen=True):
-    """How long a pull may take, and how it is called off."""
+    """The deadline of a download, and the event that cancels it."""
 
-    ends: float  # of time.monotonic
+    ends: float  # on the monotonic clock
     stop: threading.Event
 
 
@@ -101,29 +101,29 @@ def pull(
     progress: Progress = silent,
     source: Source | None = None,
 ) -> str:
-    """Have the model in the folder `target`, and return where it came from. What is there whole is left alone.
+    """Install the model in the folder `target` unless it is intact there, and return where it came from.
 
-    Raises Unavailable where it cannot be had (no network, no space, no time), Corrupt where what came is something
-    else, NotFound or Invalid for a `given` that is not there or no model.
+    Raises Unavailable if there is no network, space or time, and Corrupt for a wrong download. Raises NotFound or
+    Invalid if the path `given` is missing or is not a model.
     """
     if given is None and model_files.state(target, model) == "whole":
         return "there already"
-    source = source or _hub_source(model)
+    source = source or _make_hub_source(model)
     limit = PullDeadline(time.monotonic() + seconds, stop or threading.Event())
     try:
-        with _workplace(target.parent) as work:
+        with _create_work_folder(target.parent) as work:
             if given is not None:
-                found, origin = model_install.from_path(given, model), str(given)
+                downloaded, origin = model_install.from_path(given, model), str(given)
             else:
-                found, origin = _fetched(source, model, work, limit, progress), source.name
-            model_install.install(found, work, target, model)
+                downloaded, origin = _fetch(source, model, work, limit, progress), source.name
+            model_install.install(downloaded, work, target, model)
     except OSError as error:
-        told = f"the model cannot be written to {target} ({error.strerror or error})"
-        raise Unavailable(told, "free space there, or set embedder.folder to another folder") from None
+        message = f"cannot write the model to {target} ({error.strerror or error})"
+        raise Unavailable(message, "free some disk space, or set embedder.folder to another folder") from None
     return origin
 
 
-def _fetched(source: Source, model: LocalModel, work: Path, limit: PullDeadline, progress: Progress) -> DownloadedModel:
+def _fetch(source: Source, model: LocalModel, work: Path, limit: PullDeadline, progress: Progress) -> DownloadedModel:
     folder = work / "fetched"
     folder.mkdir()
     try:
@@ -131,27 +131,27 @@ def _fetched(source: Source, model: LocalModel, work: Path, limit: PullDeadline,
         return model_install.found_in(folder, model)
     except CortexError as error:
         kind = Corrupt if isinstance(error, Corrupt) else Unavailable
-        hint = f"or get the file in another way and give it: `{model.pull_command} --from FILE` (docs/model.md)"
-        raise kind(f"the model could not be had: {error.message}", hint) from None
+        hint = f"or download the file another way and run `{model.pull_command} --from FILE` (docs/model.md)"
+        raise kind(f"cannot download the model: {error.message}", hint) from None
 
 
 def _run(source: Source, model: LocalModel, folder: Path, limit: PullDeadline, progress: Progress) -> None:
-    """Let the source's program fill `folder`. Raises Unavailable where it does not."""
+    """Run the source's command to fill `folder`. Raises Unavailable if it fails."""
     command = source.command(folder)
-    said = folder / "said.txt"
-    # What programs write on their way goes where it is counted and removed.
+    output_path = folder / "said.txt"
+    # Temporary files go into the folder too, so that they are counted and removed.
     environment = {**os.environ, **_HUB_VARIABLES, **dict.fromkeys(("TMPDIR", "TEMP", "TMP"), str(folder))}
     try:
-        with said.open("wb") as output:
+        with output_path.open("wb") as output:
             process = start_process(command, cwd=folder, env=environment, stdout=output, stderr=output)
     except OSError as error:
-        raise Unavailable(f"{source.name}: {command[0]} cannot be run ({error.strerror})") from None
+        raise Unavailable(f"{source.name}: cannot run {command[0]} ({error.strerror})") from None
     try:
         _watch(process, source, model, folder, limit, progress)
     finally:
-        _end(process)
+        _kill(process)
     if process.returncode != 0:
-        raise Unavailable(f"{source.name}: {_last_said(said) or f'ended with {process.returncode}'}")
+        raise Unavailable(f"{source.name}: {_read_last_line(output_path) or f'exited with code {process.returncode}'}")
 
 
 def _watch(
@@ -162,24 +162,24 @@ def _watch(
     limit: PullDeadline,
     progress: Progress,
 ) -> None:
-    most = max(MODEL_DOWNLOAD_BYTES_MAX, 2 * model.published.bytes)
+    max_bytes = max(MODEL_DOWNLOAD_BYTES_MAX, 2 * model.published.bytes)
     while True:
-        # A bar wants to be whole at its end; what is fetched is about as large as the weights.
-        size, total = _size(folder), model.published.bytes
+        # The download is about as large as the weights. Cap the size so that progress does not exceed 100%.
+        size, total = _measure_folder(folder), model.published.bytes
         progress(min(size, total) >> 20, total >> 20, "MiB of the model")
-        if size > most:
-            raise Corrupt(f"{source.name}: more than {most >> 20} MiB came")
+        if size > max_bytes:
+            raise Corrupt(f"{source.name}: the download exceeds {max_bytes >> 20} MiB")
         if limit.stop.is_set():
-            raise Unavailable(f"{source.name}: called off")
+            raise Unavailable(f"{source.name}: cancelled")
         if time.monotonic() >= limit.ends:
-            raise Unavailable(f"{source.name}: not done in the time given")
+            raise Unavailable(f"{source.name}: timed out")
         with suppress(subprocess.TimeoutExpired):
             process.wait(_POLL_SECONDS)
             return
 
 
-def _end(process: "subprocess.Popen[bytes]") -> None:
-    """End what still runs, with what it started."""
+def _kill(process: "subprocess.Popen[bytes]") -> None:
+    """Kill the process and its children if it is still running."""
     if process.poll() is not None:
         return
     if os.name == "posix":
@@ -190,32 +190,32 @@ def _end(process: "subprocess.Popen[bytes]") -> None:
     process.wait()
 
 
-def _size(folder: Path) -> int:
-    """The bytes in a folder that changes meanwhile."""
+def _measure_folder(folder: Path) -> int:
+    """Return the size of a folder whose files may change meanwhile."""
     total = 0
     for path, _, names in os.walk(folder):
         for name in names:
             with suppress(OSError):
-                total += os.lstat(os.path.join(path, name)).st_size  # noqa: PTH118 - many times a second
+                total += os.lstat(os.path.join(path, name)).st_size  # noqa: PTH118  # called many times a second
     return total
 
 
-def _last_said(said: Path) -> str:
-    """The last complaint of a program, on one line."""
-    text = files.read_start(said, MODEL_SAID_BYTES_MAX).decode(errors="replace")
+def _read_last_line(output_path: Path) -> str:
+    """Return the last line of the downloader's output, without credentials in URLs."""
+    text = files.read_start(output_path, MODEL_OUTPUT_BYTES_MAX).decode(errors="replace")
     lines = [line.strip() for line in text.splitlines() if line.strip()]
-    return _LOGIN.sub("//", lines[-1])[:MODEL_SAID_CHARS] if lines else ""
+    return _LOGIN.sub("//", lines[-1])[:MODEL_ERROR_CHARS] if lines else ""
 
 
 @contextmanager
-def _workplace(folder: Path) -> Iterator[Path]:
-    """A folder beside the target, gone afterwards; also those that a killed pull left behind."""
+def _create_work_folder(folder: Path) -> Iterator[Path]:
+    """Yield a temporary folder inside `folder`, after removing old ones that killed downloads left behind."""
     folder.mkdir(parents=True, exist_ok=True)
     long_ago = time.time() - MODEL_LEFTOVER_SECONDS
-    for left in folder.glob(f"{_WORKPLACE}*"):
+    for leftover in folder.glob(f"{_WORKPLACE}*"):
         with suppress(OSError):
-            if left.stat().st_mtime < long_ago:
-                shutil.rmtree(left, ignore_errors=True)
+            if leftover.stat().st_mtime < long_ago:
+                shutil.rmtree(leftover, ignore_errors=True)
     work = Path(tempfile.mkdtemp(prefix=_WORKPLACE, dir=folder))
     try:
         yield work

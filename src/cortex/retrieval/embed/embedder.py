@@ -1,4 +1,4 @@
-"""What an embedder is, and the check that every answer of one passes before it is used."""
+"""The embedder interface, and validation of every embedder's output."""
 
 import sys
 from collections.abc import Sequence
@@ -16,11 +16,11 @@ Vectors: TypeAlias = NDArray[np.float32]
 
 
 class Embedder(Protocol):
-    """Turns texts into vectors whose cosine says how near their meanings are.
+    """A converter of texts to vectors whose cosine similarity reflects how close their meanings are.
 
-    `name` says which model it is, in which version: it is stored with every vector, and vectors of another name are not
-    compared with its own. `embed` is called from threads, several at a time; it returns one row of numbers for each
-    text, all of one length, and raises a CortexError where it cannot.
+    `name` identifies the model and its version. It is stored with every vector, and vectors with different names are
+    never compared. `embed` may be called from several threads at once. It returns one row of numbers for each text, all
+    of the same length, or raises a CortexError.
     """
 
     @property
@@ -30,54 +30,56 @@ class Embedder(Protocol):
 
 
 def embed_texts(embedder: Embedder, texts: Sequence[str]) -> Vectors:
-    """The vectors of `texts`, shape (len(texts), dimension), each of length 1.
+    """Return unit vectors for `texts`, with the shape (len(texts), dimension).
 
-    Raises Unavailable where the embedder returned something else than as many vectors of finite numbers.
+    Raises Unavailable unless the embedder returns one vector of finite numbers for each text.
     """
     try:
-        found = _numbers(embedder.embed(texts))
+        vectors = _to_array(embedder.embed(texts))
     except CortexError:
         raise
-    except (Exception, SystemExit) as error:  # not our code: whoever wanted a vector is told
+    except (Exception, SystemExit) as error:  # third-party code may raise anything
         raise Unavailable(
             f"the embedder {embedder.name} failed ({type(error).__name__}: {error})",
-            "mend or replace it: docs/model.md",
+            "fix or replace it (docs/model.md)",
         ) from error
-    if found is None:
-        raise _wrong(embedder, "something else than rows of plain numbers")
-    if found.ndim != 2 or len(found) != len(texts):
-        raise _wrong(embedder, f"an array of shape {found.shape} for {len(texts)} texts")
-    if not limits.DIMENSION_MIN <= found.shape[1] <= limits.DIMENSION_MAX:
-        raise _wrong(embedder, f"vectors of {found.shape[1]} numbers")
-    lengths = np.sqrt(np.square(found, dtype=np.float64).sum(axis=1, keepdims=True))
+    if vectors is None:
+        raise _make_output_error(embedder, "something other than rows of plain numbers")
+    if vectors.ndim != 2 or len(vectors) != len(texts):
+        raise _make_output_error(embedder, f"an array of shape {vectors.shape} for {len(texts)} texts")
+    if not limits.DIMENSION_MIN <= vectors.shape[1] <= limits.DIMENSION_MAX:
+        raise _make_output_error(embedder, f"vectors of {vectors.shape[1]} numbers")
+    lengths = np.sqrt(np.square(vectors, dtype=np.float64).sum(axis=1, keepdims=True))
     if not np.isfinite(lengths).all():
-        raise _wrong(embedder, "a number that is not finite")
+        raise _make_output_error(embedder, "a number that is not finite")
     if not (lengths > 0).all():
-        raise _wrong(embedder, "a vector of zeros")
-    unit: Vectors = (found / lengths).astype(np.float32)
+        raise _make_output_error(embedder, "a vector of zeros")
+    unit: Vectors = (vectors / lengths).astype(np.float32)
     return unit
 
 
-def _numbers(answer: object) -> Vectors | None:
-    """An answer as an array, unless it holds what float32 would silently change: complex or masked numbers, text."""
-    # `numpy.ma` is slow to load, and no masked array exists before it is.
-    if "numpy.ma" in sys.modules and np.ma.isMaskedArray(answer):
+def _to_array(output: object) -> Vectors | None:
+    """Convert output to float32. Return None for complex, masked or text values, which that would silently change."""
+    # `numpy.ma` is slow to import, and no masked array can exist until it has been imported.
+    if "numpy.ma" in sys.modules and np.ma.isMaskedArray(output):
         return None
-    found = np.asarray(answer)
-    return found.astype(np.float32) if found.dtype.kind in "fiu" else None
+    array = np.asarray(output)
+    return array.astype(np.float32) if array.dtype.kind in "fiu" else None
 
 
 def check_name(embedder: Embedder) -> str:
-    """The embedder's name, which stands in the file. Raises Invalid for none, or one that nobody can read."""
+    """Return the embedder's name, which is stored in the database. Raises Invalid if it is missing or unprintable."""
     try:
         name = embedder.name
-    except Exception as error:  # not our code: whoever wanted a vector is told
-        raise Invalid(f"the embedder gives no name ({type(error).__name__}: {error})", "give it one") from error
+    except Exception as error:  # third-party code may raise anything
+        raise Invalid(
+            f"cannot read the embedder's name ({type(error).__name__}: {error})", "give it a `name` attribute"
+        ) from error
     readable = isinstance(name, str) and name.strip() and name.isprintable()
     if not readable or len(name) > EMBEDDER_NAME_CHARS_MAX:
-        raise Invalid(f"the embedder's name is {name!r:.60}", "give a short text of one line")
+        raise Invalid(f"invalid embedder name {name!r:.60}", "use a short, single-line string")
     return name
 
 
-def _wrong(embedder: Embedder, what: str) -> Unavailable:
-    return Unavailable(f"the embedder {embedder.name} returned {what}", "mend or replace it: docs/model.md")
+def _make_output_error(embedder: Embedder, what: str) -> Unavailable:
+    return Unavailable(f"the embedder {embedder.name} returned {what}", "fix or replace it (docs/model.md)")

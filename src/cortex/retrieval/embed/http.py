@@ -1,4 +1,4 @@
-"""An embedder behind HTTP, asked in the format of OpenAI's API, which most servers of models speak."""
+"""An HTTP embedder that uses the format of OpenAI's API, which most model servers support."""
 
 import math
 import re
@@ -17,7 +17,7 @@ from cortex.errors import Invalid, Unavailable
 from cortex.retrieval.embed.embedder import Vectors
 
 ENDPOINT_BYTES_MAX = 32 << 20
-# Of Retry-After: the longest that is believed, and the longest that a call waits out instead of failing.
+# The longest Retry-After that is honored, and the longest that a call waits for instead of failing.
 RETRY_AFTER_SECONDS_MAX = 3_600
 SHORT_WAIT_SECONDS = 2
 ATTEMPTS_MAX = 3
@@ -25,26 +25,26 @@ ATTEMPTS_MAX = 3
 _VISIBLE = re.compile(r"[!-~]+")
 _RETRY_MS = 5_000
 _HINTS = {
-    HTTPStatus.UNAUTHORIZED: "see embedder.key",
-    HTTPStatus.FORBIDDEN: "see embedder.key",
-    HTTPStatus.NOT_FOUND: "see embedder.url and embedder.model",
-    HTTPStatus.BAD_REQUEST: "see embedder.model",
-    HTTPStatus.TOO_MANY_REQUESTS: "it takes no more now: try again later",
+    HTTPStatus.UNAUTHORIZED: "check embedder.key",
+    HTTPStatus.FORBIDDEN: "check embedder.key",
+    HTTPStatus.NOT_FOUND: "check embedder.url and embedder.model",
+    HTTPStatus.BAD_REQUEST: "check embedder.model",
+    HTTPStatus.TOO_MANY_REQUESTS: "try again later",
 }
 
 
 class _Row(Struct):
     embedding: list[float]
-    # Servers that make their JSON from protocol buffers leave out a 0; some number no row at all.
+    # Servers that generate JSON from protocol buffers omit an index of 0, and some send no index at all.
     index: int | None = None
 
 
-class _Answer(Struct):
+class _Response(Struct):
     data: list[_Row]
 
 
 class EndpointEmbedder:
-    """The model `model` behind `url`. Errors name the host, never the key nor the rest of the URL."""
+    """The model `model` at `url`. Errors name the host, but never the API key or the rest of the URL."""
 
     def __init__(
         self,
@@ -55,116 +55,116 @@ class EndpointEmbedder:
         timeout_ms: int = limits.ENDPOINT_TIMEOUT_MS,
     ) -> None:
         self.name = model
-        self._host = _host(url)
+        self._host = _require_host(url)
         self._url = url
         self._timeout_ms = timeout_ms
-        self._not_before = 0.0  # of time.monotonic
+        self._not_before = 0.0  # on the monotonic clock
         self._headers: dict[str, str] = {}
         if key is not None:
-            if not _VISIBLE.fullmatch(key):  # what else a header may not hold would be shown in http.client's error
-                raise Invalid("the key holds characters that no key has", "give visible ASCII characters")
+            if not _VISIBLE.fullmatch(key):  # otherwise http.client's error for an invalid header would show the key
+                raise Invalid("the embedder's API key contains invalid characters", "use only visible ASCII characters")
             self._headers["Authorization"] = f"Bearer {key}"
 
     @property
     def retry_after_seconds(self) -> float:
-        """What is left of the pause that the server asked for. No request is sent until it is over."""
+        """The rest of the pause that the server asked for. No request is sent until it is over."""
         return max(0.0, self._not_before - time.monotonic())
 
     def embed(self, texts: Sequence[str], /) -> Vectors:
-        """One row for each text, all within the timeout."""
-        ends = time.monotonic() + self._timeout_ms / 1000
+        """Return one row for each text. The timeout applies to all batches together."""
+        deadline = time.monotonic() + self._timeout_ms / 1000
         rows: list[list[float]] = []
         for at in range(0, len(texts), limits.EMBED_BATCH):
-            rows += self._asked([*texts[at : at + limits.EMBED_BATCH]], ends)
+            rows += self._embed_batch([*texts[at : at + limits.EMBED_BATCH]], deadline)
         if len({len(row) for row in rows}) > 1:
-            raise self._junk("vectors of different lengths")
-        with np.errstate(over="ignore"):  # what is too large becomes infinite, which `embed_texts` refuses
+            raise self._make_response_error("vectors of different lengths")
+        with np.errstate(over="ignore"):  # overflows become infinite, which `embed_texts` rejects
             return np.array(rows, dtype=np.float32)
 
-    def _asked(self, texts: list[str], ends: float) -> list[list[float]]:
+    def _embed_batch(self, texts: list[str], deadline: float) -> list[list[float]]:
         safe = [text.encode(errors="replace").decode() for text in texts]
         body = msgspec.json.encode({"model": self.name, "input": safe, "encoding_format": "float"})
-        answer = self._post_with_retries(body, ends)
+        response = self._post_with_retries(body, deadline)
         try:
-            rows = msgspec.json.decode(answer, type=_Answer).data
+            rows = msgspec.json.decode(response, type=_Response).data
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise self._junk(f"what is no list of embeddings ({str(error)[:100]})") from None
+            raise self._make_response_error(f"an invalid list of embeddings ({str(error)[:100]})") from None
         numbered = any(row.index is not None for row in rows)
-        places = [row.index or 0 for row in rows] if numbered else range(len(rows))
-        if sorted(places) != list(range(len(texts))):
-            raise self._junk(f"{len(rows)} vectors for {len(texts)} texts, or numbered wrongly")
+        indexes = [row.index or 0 for row in rows] if numbered else range(len(rows))
+        if sorted(indexes) != list(range(len(texts))):
+            raise self._make_response_error(f"{len(rows)} vectors for {len(texts)} texts, or wrong indexes")
         return [row.embedding for row in sorted(rows, key=lambda row: row.index or 0)]
 
-    def _post_with_retries(self, body: bytes, ends: float) -> bytes:
+    def _post_with_retries(self, body: bytes, deadline: float) -> bytes:
         for _ in range(ATTEMPTS_MAX):
-            self._wait_out_pause(ends)
-            answer = self._post(body, ends)
-            if HTTPStatus.OK <= answer.status < HTTPStatus.MULTIPLE_CHOICES:
-                return answer.body
-            if answer.retry_after_seconds is None or not _is_temporary(answer.status):
+            self._wait_out_pause(deadline)
+            response = self._post(body, deadline)
+            if HTTPStatus.OK <= response.status < HTTPStatus.MULTIPLE_CHOICES:
+                return response.body
+            if response.retry_after_seconds is None or not _is_temporary(response.status):
                 break
-            pause = min(answer.retry_after_seconds, RETRY_AFTER_SECONDS_MAX)
+            pause = min(response.retry_after_seconds, RETRY_AFTER_SECONDS_MAX)
             self._not_before = max(self._not_before, time.monotonic() + pause)
-        raise self._refusal(answer.status)
+        raise self._make_status_error(response.status)
 
-    def _wait_out_pause(self, ends: float) -> None:
-        """Sleep through a short pause. Raises Unavailable during a longer one, so that a search goes on by words."""
+    def _wait_out_pause(self, deadline: float) -> None:
+        """Sleep through a short pause. Raise Unavailable for a longer one, so that search falls back to full-text."""
         while pause := self.retry_after_seconds:
-            if pause > min(SHORT_WAIT_SECONDS, ends - time.monotonic()):
+            if pause > min(SHORT_WAIT_SECONDS, deadline - time.monotonic()):
                 message = f"the embedder at {self._host} asks for a pause of {math.ceil(pause)} s (Retry-After)"
                 raise Unavailable(message, "try again later", math.ceil(1000 * pause))
             time.sleep(pause)
 
-    def _post(self, body: bytes, ends: float) -> HttpReply:
-        answer = http_post.post(
+    def _post(self, body: bytes, deadline: float) -> HttpReply:
+        response = http_post.post(
             self._url,
             body,
             kind=http_post.JSON,
             most=ENDPOINT_BYTES_MAX,
-            seconds=max(0.0, ends - time.monotonic()),
+            seconds=max(0.0, deadline - time.monotonic()),
             headers=self._headers,
         )
-        match answer:
+        match response:
             case HttpFailure(kind="large"):
-                raise self._junk(f"more than {ENDPOINT_BYTES_MAX >> 20} MiB")
+                raise self._make_response_error(f"more than {ENDPOINT_BYTES_MAX >> 20} MiB")
             case HttpFailure(kind="slow"):
-                raise self._slow()
+                raise self._make_timeout_error()
             case HttpFailure():
-                raise self._unreachable(answer.why)
-        return answer
+                raise self._make_connection_error(response.why)
+        return response
 
-    def _refusal(self, status: int) -> Unavailable:
-        """For an answer that is none. What the server wrote is left out: some repeat the key."""
+    def _make_status_error(self, status: int) -> Unavailable:
+        """Return the error for a failure status. The body is left out, because some servers echo the API key."""
         if 300 <= status < 400:
-            hint = "set embedder.url to where it leads: the key is sent to no other place"
+            hint = "set embedder.url to the new location; the API key is never sent through a redirect"
             return Unavailable(f"the embedder at {self._host} redirects ({status})", hint)
         retry_ms = math.ceil(1000 * self.retry_after_seconds) or _RETRY_MS
-        known = {each.value: each for each in HTTPStatus}.get(status)
-        told = f"the embedder at {self._host} answers {status}{f' {known.phrase}' if known else ''}"
-        hint = _HINTS.get(known, "see the server's log") if known else "see the server's log"
-        return Unavailable(told, hint, retry_ms if _is_temporary(status) else None)
+        http_status = {each.value: each for each in HTTPStatus}.get(status)
+        message = (
+            f"the embedder at {self._host} responded with {status}{f' {http_status.phrase}' if http_status else ''}"
+        )
+        hint = _HINTS.get(http_status, "see the server's log") if http_status else "see the server's log"
+        return Unavailable(message, hint, retry_ms if _is_temporary(status) else None)
 
-    def _slow(self) -> Unavailable:
-        told = f"the embedder at {self._host} did not answer within {self._timeout_ms} ms"
-        return Unavailable(told, "see whether it runs, or raise embedder.timeout_ms", _RETRY_MS)
+    def _make_timeout_error(self) -> Unavailable:
+        message = f"the embedder at {self._host} did not respond within {self._timeout_ms} ms"
+        return Unavailable(message, "check that it is running, or raise embedder.timeout_ms", _RETRY_MS)
 
-    def _unreachable(self, why: str) -> Unavailable:
-        told = f"the embedder at {self._host} cannot be reached ({why})"
-        return Unavailable(told, "see whether it runs, and embedder.url", _RETRY_MS)
+    def _make_connection_error(self, why: str) -> Unavailable:
+        message = f"cannot connect to the embedder at {self._host} ({why})"
+        return Unavailable(message, "check that it is running and that embedder.url is correct", _RETRY_MS)
 
-    def _junk(self, what: str) -> Unavailable:
-        return Unavailable(f"the embedder at {self._host} returned {what}", "see embedder.url and embedder.model")
+    def _make_response_error(self, what: str) -> Unavailable:
+        return Unavailable(f"the embedder at {self._host} returned {what}", "check embedder.url and embedder.model")
 
 
 def _is_temporary(status: int) -> bool:
     return status == HTTPStatus.TOO_MANY_REQUESTS or status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
 
-def _host(url: str) -> str:
-    """The part of the URL that may be shown. Raises Invalid for one that cannot be asked."""
+def _require_host(url: str) -> str:
+    """Return the host of a URL for display. Raises Invalid for an unusable URL."""
     host = http_post.host_of(url)
     if host is None:
-        raise Invalid(
-            "the embedder's URL is none that can be asked", "give one with http:// or https:// and no password"
-        )
+        raise Invalid("the embedder's URL is invalid", "use an http:// or https:// URL without a password")
     return host

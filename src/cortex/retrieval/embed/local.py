@@ -1,4 +1,4 @@
-"""The local model at work: a text becomes 384 numbers, on one thread and without a network."""
+"""The local embedding model, which turns a text into 384 numbers on one thread and without a network."""
 
 import os
 import re
@@ -6,8 +6,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-# Read when onnxruntime is imported: without it some of its builds keep a file of events and send them away. Nothing of
-# this process leaves the machine.
+# Set this before importing onnxruntime. Without it, some builds log telemetry events and upload them.
 os.environ["ORT_DISABLE_TELEMETRY"] = "1"
 
 import numpy as np
@@ -24,27 +23,27 @@ from cortex.retrieval.embed.unigram import UnigramTokenizer
 
 _CHARS_PER_TOKEN_MAX = 64
 
-# Text is in fragments from this many tokens a word on, unless the tokens are long, as those of compounds are.
+# A text counts as fragments from this many tokens per word, unless the tokens are long, as in compound words.
 _FRAGMENTS_PER_WORD = 2
 _FRAGMENT_LETTERS = 2.5
 _JUDGED_CHARS = 250
 _WORD = re.compile(r"[^\W\d_]+")
 _NOT_LATIN_FROM = "\u0370"
 
-# Those that onnxruntime raises for a graph that it cannot run; they have no parent of their own.
+# The errors that onnxruntime raises for a graph that it cannot run. They have no common base class.
 _REFUSALS = (refusals.Fail, refusals.InvalidGraph, refusals.NotImplemented, refusals.RuntimeException)
 
 
-# Many texts share two threads, a question has one. Each text is embedded by itself all the same.
+# A batch uses two threads, and a query uses one. Either way, each text is embedded separately.
 THREADS = min(2, machine.cores())
 _SHARED_TEXTS_MIN = 4
 
 
 class LocalEmbedder:
-    """The model in a folder, loaded and checked. `embed` may be called from several threads at once."""
+    """A local model, loaded from a folder and verified. `embed` may be called from several threads at once."""
 
     def __init__(self, folder: Path, model: LocalModel = model_files.ENGLISH) -> None:
-        """Raises NotFound where the model is not there, Corrupt where it was cut short or altered."""
+        """Load the model. Raises NotFound if it is missing, and Corrupt if it was truncated or altered."""
         model_files.check(folder, model)
         self.name = model.version
         self._multilingual = model == model_files.MULTILINGUAL
@@ -53,15 +52,15 @@ class LocalEmbedder:
         self._session = open_session(folder, model)
 
     def embed(self, texts: Sequence[str], /) -> Vectors:
-        """One row for each text. What is past the first 256 tokens of a text is not read."""
+        """Return one row for each text. Only the first 256 tokens of a text are read."""
         if not texts:
             return np.empty((0, model_files.DIMENSION), "f4")
         if len(texts) < _SHARED_TEXTS_MIN:
-            return np.concatenate([self._one(text) for text in texts])
-        return np.concatenate(list(self._pool.map(self._one, texts)))
+            return np.concatenate([self._embed_one(text) for text in texts])
+        return np.concatenate(list(self._pool.map(self._embed_one, texts)))
 
     def knows_words(self, text: str) -> bool:
-        """False for text that the model reads as fragments: gibberish, bare jargon, a script it was not trained on.
+        """Return False for text that the model reads as fragments: gibberish, bare jargon or an unknown script.
 
         The vector of such a text is near that of any other unreadable text, so a high cosine proves nothing.
         """
@@ -72,16 +71,17 @@ class LocalEmbedder:
         tokens = len(self._tokenize(" ".join(words))) - 2
         return tokens < _FRAGMENTS_PER_WORD * len(words) or len(letters) > _FRAGMENT_LETTERS * tokens
 
-    def _one(self, text: str) -> Vectors:
+    def _embed_one(self, text: str) -> Vectors:
         tokens = self._tokenize(text)
-        # One at a time: with others beside it, a text would be quantised in their range and come out different.
+        # Texts are not batched. A batch shares one quantization range, so a text's vector would depend on its
+        # neighbors.
         (vectors,) = self._session.run(["vector"], {"input_ids": np.array([tokens], dtype=np.int64)})
-        found: Vectors = vectors
-        return found
+        result: Vectors = vectors
+        return result
 
 
 def open_tokenizer(folder: Path, model: LocalModel) -> Callable[[str], list[int]]:
-    """A function from a text to at most `model.tokens_max` tokens, of which the first and last mark start and end."""
+    """Return a function that encodes a text as at most `model.tokens_max` tokens, including start and end marks."""
     path = folder / model.tokenizer.name
     if model == model_files.MULTILINGUAL:
         unigram = UnigramTokenizer(path, model.tokens_max)
@@ -93,27 +93,29 @@ def open_tokenizer(folder: Path, model: LocalModel) -> Callable[[str], list[int]
 
 
 def _clip_text(text: str, model: LocalModel) -> str:
-    """The start of a text, fit for a tokenizer: that reads all of it before it cuts, and takes no lone surrogates."""
+    """Cut a text and replace lone surrogates. The tokenizer rejects those, and reads everything before truncating."""
     return text[: _CHARS_PER_TOKEN_MAX * model.tokens_max].encode(errors="replace").decode()
 
 
 def open_session(folder: Path, model: LocalModel) -> ort.InferenceSession:
-    """Load the graph and weights of a folder that was checked. Raises Unavailable where onnxruntime refuses them."""
+    """Load the graph and weights of a verified folder. Raises Unavailable if onnxruntime rejects them."""
     ort.disable_telemetry_events()
     try:
-        return ort.InferenceSession(str(folder / model.graph.name), _options(), providers=["CPUExecutionProvider"])
+        return ort.InferenceSession(
+            str(folder / model.graph.name), _build_options(), providers=["CPUExecutionProvider"]
+        )
     except _REFUSALS as error:
-        found = f"onnxruntime {ort.__version__} does not run the local model ({str(error)[:200]})"
-        raise Unavailable(found, "install another version of it") from None
+        message = f"onnxruntime {ort.__version__} cannot run the local model ({str(error)[:200]})"
+        raise Unavailable(message, "install another version of onnxruntime") from None
 
 
-def _options() -> ort.SessionOptions:
+def _build_options() -> ort.SessionOptions:
     options = ort.SessionOptions()
     options.intra_op_num_threads = 1
     options.inter_op_num_threads = 1
     # The graph is in its final form; see scripts/make_graph.py for what the optimizer would do to it.
     options.graph_optimization_level = ort.GraphOptimizationLevel.ORT_DISABLE_ALL
-    # Both keep the memory of the longest text for good, and make a text of usual length no faster.
+    # Both options would permanently hold the memory for the longest text, without speeding up typical texts.
     options.enable_cpu_mem_arena = False
     options.enable_mem_pattern = False
     options.log_severity_level = 3

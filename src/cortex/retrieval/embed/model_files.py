@@ -1,4 +1,4 @@
-"""The local models: their names and pins, where they lie and whether they are whole. Imports nothing heavy."""
+"""The local models: their names, pinned hashes, locations and integrity checks. This imports nothing heavy."""
 
 import hashlib
 from pathlib import Path
@@ -18,7 +18,7 @@ State = Literal["whole", "missing", "damaged"]
 
 
 class PinnedFile(Struct, frozen=True):
-    """A file of which only one content is right."""
+    """A file with a pinned size and hash."""
 
     name: str
     bytes: int
@@ -30,33 +30,33 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 
     choice: ModelChoice
     repository: str
-    # As the repository has them.
+    # The files as published in the repository.
     published: PinnedFile
     tokenizer: PinnedFile
-    # `quantize.convert` gives the same weights on every machine; `scripts/make_graph.py` made the graph.
+    # `quantize.convert` produces the same weights on every machine. `scripts/make_graph.py` generated the graph.
     weights: PinnedFile
     graph: PinnedFile
     layers: int
     words: int
     tokens_max: int = limits.LOCAL_TOKENS_MAX
-    # What it adds to the memory of a process, with room to work.
+    # The memory that the model adds to a process, including working space.
     memory_mb: int
-    # Of an embedder: the cosine below which two texts are unrelated. Without it every search would find something.
+    # For an embedder: the cosine below which two texts are unrelated. Without it, every search would find something.
     alike_from: float = 0.0
 
     @property
     def name(self) -> str:
-        """What its publisher calls it."""
+        """The publisher's name for the model."""
         return self.repository.partition("/")[2]
 
     @property
     def version(self) -> str:
-        """Its folder's name, and the name stored with each vector: another conversion is another model."""
+        """The name of its folder, which is also stored with each vector. A new conversion needs a new version."""
         return f"{self.name}-int8-1"
 
     @property
     def files(self) -> tuple[PinnedFile, ...]:
-        """What its folder holds."""
+        """The files in its folder."""
         return self.graph, self.weights, self.tokenizer
 
     @property
@@ -66,17 +66,16 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 
     @property
     def reads_pairs(self) -> bool:
-        """Whether it scores a pair of texts instead of embedding one."""
+        """True if the model scores a pair of texts instead of embedding one."""
         return self.choice == "reranker"
 
     @property
     def pull_command(self) -> str:
-        """The command that fetches it."""
         return "cortex model pull" if self.choice == "english" else f"cortex model pull {self.choice}"
 
     @property
     def pull_hint(self) -> str:
-        """What to do where it is missing or damaged."""
+        """The hint for a missing or damaged model."""
         return f"get it with `{self.pull_command}`"
 
 
@@ -92,7 +91,7 @@ ENGLISH = LocalModel(
     layers=6,
     words=30_522,
     memory_mb=50,
-    # The suite `retrieval` scores with it as without; from 0.2 on right answers go, too.
+    # This threshold does not change the `retrieval` benchmark's scores. From 0.2 on, correct results are lost too.
     alike_from=0.15,
 )
 MULTILINGUAL = LocalModel(
@@ -111,7 +110,7 @@ MULTILINGUAL = LocalModel(
     layers=12,
     words=250_037,
     memory_mb=200,
-    # Of the right facts of tests/languages, about one in a hundred is below it; of all others, two thirds.
+    # In tests/languages, about 1% of the correct facts score below this, and two thirds of all others do.
     alike_from=0.15,
 )
 RERANKER = LocalModel(
@@ -130,63 +129,64 @@ RERANKER = LocalModel(
 )
 MODELS = {model.choice: model for model in (ENGLISH, MULTILINGUAL, RERANKER)}
 
-# Of the default model.
+# The default model's version.
 VERSION = ENGLISH.version
 
 
 def find_embedder(name: str | None) -> LocalModel | None:
-    """The local model whose vectors are stored under `name`; None for any other embedder."""
+    """Return the local model whose vectors are stored under `name`, or None for any other embedder."""
     return next((model for model in (ENGLISH, MULTILINGUAL) if model.version == name), None)
 
 
 def chosen_model(settings: Settings) -> LocalModel:
-    """The local model that `embedder.local_model` names."""
+    """Return the local model that `embedder.local_model` names."""
     return MODELS[settings.embedder_local_model]
 
 
 def graph_file(model: LocalModel = ENGLISH) -> Path:
-    """The graph as it comes with Cortex."""
+    """Return the path of the graph file that ships with Cortex."""
     return Path(__file__).with_name(model.graph.name)
 
 
 def model_folder(settings: Settings, model: LocalModel | None = None) -> Path:
-    """Where a model lies, or will; by default the chosen one."""
+    """Return the folder of a model, by default the configured one. It may not exist yet."""
     return settings.embedder_folder / (model or chosen_model(settings)).version
 
 
-def is_installed(where: Path, model: LocalModel = ENGLISH) -> bool:
-    """Whether all files are there in their right size: a glance, no proof."""
+def is_installed(folder: Path, model: LocalModel = ENGLISH) -> bool:
+    """Check quickly that all files exist with the right size, without hashing them."""
     return all(
-        (at := files.stat_or_none(where / file.name)) is not None and at.st_size == file.bytes for file in model.files
+        (status := files.stat_or_none(folder / file.name)) is not None and status.st_size == file.bytes
+        for file in model.files
     )
 
 
-def check(where: Path, model: LocalModel = ENGLISH) -> None:
-    """Read every file, and raise NotFound where one is missing, Corrupt where one is not what it should be."""
+def check(folder: Path, model: LocalModel = ENGLISH) -> None:
+    """Verify every file. Raises NotFound for a missing one, and Corrupt for a damaged one."""
     for file in model.files:
-        check_file(where / file.name, file, model.pull_hint)
+        check_file(folder / file.name, file, model.pull_hint)
 
 
 def check_file(path: Path, pinned: PinnedFile, hint: str = "") -> None:
-    """Raise NotFound where there is no such file, Corrupt where it holds something else than what is pinned."""
-    at = files.stat_or_none(path)
-    if at is None:
-        raise NotFound(f"there is no {path}", hint)
-    if at.st_size != pinned.bytes:
-        raise Corrupt(f"{path} has {at.st_size} bytes instead of {pinned.bytes}", hint)
+    """Raise NotFound if the file is missing, and Corrupt if its content differs from the pinned one."""
+    status = files.stat_or_none(path)
+    if status is None:
+        raise NotFound(f"{path} does not exist", hint)
+    if status.st_size != pinned.bytes:
+        raise Corrupt(f"{path} has {status.st_size} bytes instead of {pinned.bytes}", hint)
     try:
         with path.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
     except OSError as error:
-        raise Unavailable(f"{path} cannot be read ({error.strerror})", "make it readable") from None
+        raise Unavailable(f"cannot read {path} ({error.strerror})", "make it readable") from None
     if digest != pinned.sha256:
         raise Corrupt(f"{path} was altered: its SHA-256 is {digest}", hint)
 
 
-def state(where: Path, model: LocalModel = ENGLISH) -> State:
-    """Whether the model is there and unchanged. Reads all of it."""
+def state(folder: Path, model: LocalModel = ENGLISH) -> State:
+    """Hash the model's files, and return whether it is intact, missing or damaged."""
     try:
-        check(where, model)
+        check(folder, model)
     except NotFound:
         return "missing"
     except Corrupt:

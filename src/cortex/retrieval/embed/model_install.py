@@ -1,4 +1,4 @@
-"""The published model, in whichever form it is at hand, and installing it: checked, converted, each file whole."""
+"""Installation of a downloaded model: it is verified, converted, and moved into place one complete file at a time."""
 
 import importlib
 import os
@@ -15,7 +15,7 @@ from cortex.retrieval.embed.model_files import LocalModel, PinnedFile
 
 
 class DownloadedModel(Struct, frozen=True):
-    """Checked files to install from: weights as published, or converted already."""
+    """Verified files to install from. The weights are either as published or already converted."""
 
     weights: Path
     tokenizer: Path
@@ -23,64 +23,68 @@ class DownloadedModel(Struct, frozen=True):
 
 
 def from_path(path: Path, model: LocalModel) -> DownloadedModel:
-    """What a user gives: a weights file with `tokenizer.json` beside it, or the folder of both."""
-    at = files.stat_or_none(path)
-    if at is None:
-        raise NotFound(f"there is no {path}", _accepted(model))
-    if stat.S_ISDIR(at.st_mode):
+    """Verify a user's path: a weights file with `tokenizer.json` next to it, or the folder that has both."""
+    status = files.stat_or_none(path)
+    if status is None:
+        raise NotFound(f"{path} does not exist", _describe_accepted(model))
+    if stat.S_ISDIR(status.st_mode):
         return found_in(path, model)
-    if not stat.S_ISREG(at.st_mode):
-        raise Invalid(f"{path} is not a file", _accepted(model))
-    return _checked(path, path.with_name(model.tokenizer.name), model, converted=path.name == model.weights.name)
+    if not stat.S_ISREG(status.st_mode):
+        raise Invalid(f"{path} is not a file", _describe_accepted(model))
+    return _verify_files(path, path.with_name(model.tokenizer.name), model, converted=path.name == model.weights.name)
 
 
 def found_in(folder: Path, model: LocalModel) -> DownloadedModel:
-    """The model in a folder: converted or as published."""
+    """Verify the model in a folder, whether converted or as published."""
     for pinned in (model.weights, model.published):
         if files.stat_or_none(folder / pinned.name) is not None:
-            return _checked(
+            return _verify_files(
                 folder / pinned.name, folder / model.tokenizer.name, model, converted=pinned is model.weights
             )
-    raise Invalid(f"{folder} holds no model", _accepted(model))
+    raise Invalid(f"{folder} contains no model", _describe_accepted(model))
 
 
-def install(found: DownloadedModel, work: Path, target: Path, model: LocalModel) -> None:
-    """Put the model's files into `target`, one by one and each whole: a file of it has only one right content.
+def install(downloaded: DownloadedModel, work: Path, target: Path, model: LocalModel) -> None:
+    """Move the model's files into `target`. One at a time is safe, because each file has only one valid content.
 
-    Raises OSError where that cannot be written.
+    Raises OSError if `target` cannot be written.
     """
     weights = work / model.weights.name
-    if found.converted:
-        shutil.copyfile(found.weights, weights)
+    if downloaded.converted:
+        shutil.copyfile(downloaded.weights, weights)
     elif (
-        digest := importlib.import_module("cortex.retrieval.embed.quantize").convert(found.weights, weights, model)
+        digest := importlib.import_module("cortex.retrieval.embed.quantize").convert(downloaded.weights, weights, model)
     ) != (model.weights.sha256):
-        raise Internal(f"the conversion gave another result here ({digest})", "report this as a fault of Cortex")
-    shutil.copyfile(found.tokenizer, work / model.tokenizer.name)
+        raise Internal(
+            f"converting the model gave an unexpected hash on this machine ({digest})", "report this as a bug in Cortex"
+        )
+    shutil.copyfile(downloaded.tokenizer, work / model.tokenizer.name)
     shutil.copyfile(model_files.graph_file(model), work / model.graph.name)
     model_files.check(work, model)
     target.mkdir(parents=True, exist_ok=True)
     for file in model.files:
-        _take_place(work / file.name, target / file.name, file, model.pull_hint)
+        _move_into_place(work / file.name, target / file.name, file, model.pull_hint)
     files.sync_folder(target)
 
 
-def _take_place(source: Path, target: Path, pinned: PinnedFile, hint: str) -> None:
+def _move_into_place(source: Path, target: Path, pinned: PinnedFile, hint: str) -> None:
     with source.open("rb+") as written:
         os.fsync(written.fileno())
     try:
         source.replace(target)
     except PermissionError:
-        # Windows replaces no file that another process has open: that is well where it is the right one.
+        # Windows cannot replace a file that another process has open. That is fine if its content is already right.
         model_files.check_file(target, pinned, hint)
 
 
-def _accepted(model: LocalModel) -> str:
+def _describe_accepted(model: LocalModel) -> str:
     weights = f"{model.published.name} of {model.name}"
-    return f"give {weights} with {model.tokenizer.name} beside it, or their folder (docs/model.md)"
+    return f"pass {weights} with {model.tokenizer.name} next to it, or their folder (docs/model.md)"
 
 
-def _checked(weights: Path, tokenizer: Path, model: LocalModel, *, converted: bool) -> DownloadedModel:
-    model_files.check_file(weights, model.weights if converted else model.published, _accepted(model))
-    model_files.check_file(tokenizer, model.tokenizer, f"put the one beside it that belongs to it; {_accepted(model)}")
+def _verify_files(weights: Path, tokenizer: Path, model: LocalModel, *, converted: bool) -> DownloadedModel:
+    model_files.check_file(weights, model.weights if converted else model.published, _describe_accepted(model))
+    model_files.check_file(
+        tokenizer, model.tokenizer, f"put the matching tokenizer next to the weights; {_describe_accepted(model)}"
+    )
     return DownloadedModel(weights, tokenizer, converted)

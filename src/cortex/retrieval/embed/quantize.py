@@ -1,12 +1,12 @@
-"""Turning the published fp32 weights into the small int8 file that a model's graph reads. NumPy alone does it.
+"""Conversion of the published fp32 weights to the small int8 file that a model's graph reads, using only NumPy.
 
-Matrices get one scale for each output and codes from -64 to 64, one bit less than a byte holds. Processors without
-VNNI multiply unsigned by signed bytes in pairs and add each pair in 16 bits. That overflows quietly for 8-bit codes
-(2 * 255 * 127 > 32767) and never for these (2 * 255 * 64 < 32767), so that products are the same on any processor. The
+Matrices get one scale for each output, and codes from -64 to 64, which is one bit less than a byte holds. Processors
+without VNNI multiply unsigned by signed bytes in pairs and add each pair in 16 bits. That silently overflows for 8-bit
+codes (2 * 255 * 127 > 32767) but never for these (2 * 255 * 64 < 32767), so products are the same on any processor. The
 price is that each weight is rounded to steps twice as large.
 
-Every step is one that IEEE 754 rounds in one way only (maximum, division, rounding, one addition, no sums), so the
-result is the same file on every machine, and its hash is pinned too.
+IEEE 754 defines exactly one result for every step (maximum, division, rounding, one addition, no sums). The output is
+therefore the same file on every machine, and its hash is pinned too.
 """
 
 import hashlib
@@ -32,7 +32,7 @@ WIDTH = 384
 INNER = 1536
 HEADS = 12
 
-# Where the matrices and norms of a layer come from, by their names in the graph.
+# The source tensors of each layer's matrices and norms, by their names in the graph.
 _MATRICES = {
     "qkv": ("attention.self.query", "attention.self.key", "attention.self.value"),
     "mix": ("attention.output.dense",),
@@ -42,7 +42,7 @@ _MATRICES = {
 _SHAPES = {"qkv": (WIDTH, 3 * WIDTH), "mix": (WIDTH, WIDTH), "up": (WIDTH, INNER), "down": (INNER, WIDTH)}
 _NORMS = {"mixed": "attention.output.LayerNorm", "out": "output.LayerNorm"}
 
-# The reranker's last two layers, with their origins and outputs. They see one token, and stay in full precision.
+# The reranker's last two layers, with their source tensors and output sizes. They see one token, and stay in fp32.
 _HEAD = {"pooler": ("pooler.dense", WIDTH), "classifier": ("classifier", 1)}
 
 _MATRIX_CODE = 64
@@ -65,7 +65,7 @@ class Tensor(Struct, frozen=True):
 
 
 class _Entry(Struct):
-    """What a safetensors header says of a tensor."""
+    """A tensor's entry in a safetensors header."""
 
     dtype: str
     shape: list[int]
@@ -73,24 +73,24 @@ class _Entry(Struct):
 
 
 def layout(model: LocalModel = ENGLISH) -> tuple[Tensor, ...]:
-    """The tensors of the weights file, in their order: the graph is made from this."""
-    found: list[Tensor] = []
+    """Return the tensors of the weights file in order. The graph is generated from this layout."""
+    tensors: list[Tensor] = []
     end = 0
-    for name, dtype, shape in _described(model):
+    for name, dtype, shape in _describe_tensors(model):
         tensor = Tensor(name, dtype, shape, -(-end // _ALIGNMENT) * _ALIGNMENT)
         end = tensor.offset + tensor.bytes
-        found.append(tensor)
-    return tuple(found)
+        tensors.append(tensor)
+    return tuple(tensors)
 
 
 def convert(source: Path, target: Path, model: LocalModel = ENGLISH) -> str:
     """Write the weights file `target` from the safetensors file `source`, and return its SHA-256.
 
-    Raises Corrupt where `source` is not what it should be; OSError where `target` cannot be written.
+    Raises Corrupt if `source` does not match the model, and OSError if `target` cannot be written.
     """
     digest = hashlib.sha256()
     with target.open("wb") as file:
-        parts = _parts(_Source(source, model), model)
+        parts = _convert_tensors(_Source(source, model), model)
         for tensor in layout(model):
             gap = bytes(tensor.offset - file.tell())
             file.write(gap)
@@ -102,7 +102,7 @@ def convert(source: Path, target: Path, model: LocalModel = ENGLISH) -> str:
 
 
 def _fill(file: BinaryIO, tensor: Tensor, parts: Iterator[Array], digest: "hashlib._Hash") -> None:
-    """Write one tensor, which comes in one part or in several."""
+    """Write one tensor, which may come in several parts."""
     end = tensor.offset + tensor.bytes
     while file.tell() < end:
         part = np.ascontiguousarray(next(parts))
@@ -112,18 +112,18 @@ def _fill(file: BinaryIO, tensor: Tensor, parts: Iterator[Array], digest: "hashl
     assert file.tell() == end, f"{tensor.name} is longer than the graph says"
 
 
-def _described(model: LocalModel) -> Iterator[tuple[str, str, tuple[int, ...]]]:
+def _describe_tensors(model: LocalModel) -> Iterator[tuple[str, str, tuple[int, ...]]]:
     yield "words.codes", "int8", (model.words, WIDTH)
     yield "words.scales", "float32", (model.words, 1)
     yield "positions", "float32", (1, model.tokens_max, WIDTH)
-    yield from _norm_described("words")
+    yield from _describe_norm("words")
     for layer in range(model.layers):
         for name, (inputs, outputs) in _SHAPES.items():
             yield f"{layer}.{name}.codes", "int8", (inputs, outputs)
             yield f"{layer}.{name}.scales", "float32", (outputs,)
             yield f"{layer}.{name}.bias", "float32", (outputs,)
         for name in _NORMS:
-            yield from _norm_described(f"{layer}.{name}")
+            yield from _describe_norm(f"{layer}.{name}")
     if model.reads_pairs:
         yield "types", "float32", (2, WIDTH)
         for name, (_, outputs) in _HEAD.items():
@@ -131,30 +131,30 @@ def _described(model: LocalModel) -> Iterator[tuple[str, str, tuple[int, ...]]]:
             yield f"{name}.bias", "float32", (outputs,)
 
 
-def _norm_described(name: str) -> Iterator[tuple[str, str, tuple[int, ...]]]:
+def _describe_norm(name: str) -> Iterator[tuple[str, str, tuple[int, ...]]]:
     yield f"{name}.gain", "float32", (WIDTH,)
     yield f"{name}.shift", "float32", (WIDTH,)
 
 
-def _parts(source: "_Source", model: LocalModel) -> Iterator[Array]:
-    """What `_described` names, in its order. The largest tensor comes in blocks, to keep memory low."""
+def _convert_tensors(source: "_Source", model: LocalModel) -> Iterator[Array]:
+    """Yield the data for `_describe_tensors`, in order. The largest tensor comes in blocks, to save memory."""
     words = source.tensor("embeddings.word_embeddings.weight", model.words, WIDTH)
     blocks = [words[at : at + _ROWS_AT_ONCE] for at in range(0, model.words, _ROWS_AT_ONCE)]
     for block in blocks:
-        yield _codes(block, _scales(block, _WORD_CODE), _WORD_CODE)
+        yield _quantize(block, _compute_scales(block, _WORD_CODE), _WORD_CODE)
     for block in blocks:
-        yield _scales(block, _WORD_CODE)
+        yield _compute_scales(block, _WORD_CODE)
     positions = source.tensor("embeddings.position_embeddings.weight", 512, WIDTH)[: model.tokens_max]
     types = source.tensor("embeddings.token_type_embeddings.weight", 2, WIDTH)
-    # Where texts come alone, all tokens are of type 0.
+    # For single texts, all tokens have type 0.
     yield positions if model.reads_pairs else positions + types[:1]
-    yield from _norm(source, "embeddings.LayerNorm")
+    yield from _read_norm(source, "embeddings.LayerNorm")
     for layer in range(model.layers):
         prefix = f"encoder.layer.{layer}."
         for name, origins in _MATRICES.items():
-            yield from _matrix(source, [prefix + origin for origin in origins], *_SHAPES[name])
+            yield from _convert_matrix(source, [prefix + origin for origin in origins], *_SHAPES[name])
         for origin in _NORMS.values():
-            yield from _norm(source, prefix + origin)
+            yield from _read_norm(source, prefix + origin)
     if model.reads_pairs:
         yield types
         for origin, outputs in _HEAD.values():
@@ -162,32 +162,32 @@ def _parts(source: "_Source", model: LocalModel) -> Iterator[Array]:
             yield source.tensor(f"{origin}.bias", outputs)
 
 
-def _matrix(source: "_Source", origins: list[str], inputs: int, outputs: int) -> Iterator[Array]:
+def _convert_matrix(source: "_Source", origins: list[str], inputs: int, outputs: int) -> Iterator[Array]:
     each = outputs // len(origins)
     rows = np.concatenate([source.tensor(f"{origin}.weight", each, inputs) for origin in origins])
-    scales = _scales(rows, _MATRIX_CODE)
-    yield _codes(rows, scales, _MATRIX_CODE).T
+    scales = _compute_scales(rows, _MATRIX_CODE)
+    yield _quantize(rows, scales, _MATRIX_CODE).T
     yield scales[:, 0]
     yield np.concatenate([source.tensor(f"{origin}.bias", each) for origin in origins])
 
 
-def _norm(source: "_Source", origin: str) -> Iterator[Array]:
+def _read_norm(source: "_Source", origin: str) -> Iterator[Array]:
     yield source.tensor(f"{origin}.weight", WIDTH)
     yield source.tensor(f"{origin}.bias", WIDTH)
 
 
-def _scales(rows: Array, code: int) -> Array:
-    """For each row the step that makes its largest number `code`."""
+def _compute_scales(rows: Array, code: int) -> Array:
+    """Return the step for each row that maps its largest magnitude to `code`."""
     steps = np.abs(rows).max(axis=1, keepdims=True) / np.float32(code)
     return np.where(steps == 0, np.float32(1), steps).astype(np.float32)
 
 
-def _codes(rows: Array, scales: Array, code: int) -> Array:
+def _quantize(rows: Array, scales: Array, code: int) -> Array:
     return np.clip(np.rint(rows / scales), -code, code).astype(np.int8)
 
 
 class _Source:
-    """A safetensors file: a header in JSON, then the numbers. Nothing in it is believed before it was checked."""
+    """A safetensors file: a JSON header, then the data. Every header value is validated before use."""
 
     def __init__(self, path: Path, model: LocalModel) -> None:
         self._model = model
@@ -195,24 +195,24 @@ class _Source:
             with path.open("rb") as file:
                 length = int.from_bytes(file.read(8), "little")
                 if not 2 <= length <= MODEL_HEADER_BYTES_MAX:
-                    raise self._unlike(f"its header says to be {length} bytes long")
+                    raise self._make_mismatch_error(f"invalid header length {length}")
                 self._entries = msgspec.json.decode(file.read(length), type=dict[str, Any])
                 self._bytes = np.memmap(path, dtype=np.uint8, mode="r", offset=8 + length)
         except (msgspec.DecodeError, ValueError, RecursionError) as error:
-            raise self._unlike(str(error)[:100]) from None
+            raise self._make_mismatch_error(str(error)[:100]) from None
 
     def tensor(self, name: str, *shape: int) -> Array:
-        """The fp32 tensor of that name and shape. A model with a head has its encoder under `bert`."""
+        """Return the fp32 tensor with this name and shape. A model with a head has its encoder under `bert`."""
         try:
             entry = msgspec.convert(self._entries.get(name) or self._entries.get(f"bert.{name}"), _Entry)
         except msgspec.ValidationError:
-            raise self._unlike(f"it has no tensor {name}") from None
+            raise self._make_mismatch_error(f"it has no tensor {name}") from None
         start, end = entry.data_offsets
         fits = 0 <= start <= end <= len(self._bytes) and end - start == 4 * math.prod(shape)
         if entry.dtype != "F32" or tuple(entry.shape) != shape or not fits:
-            raise self._unlike(f"its tensor {name} is another")
-        found: Array = np.frombuffer(self._bytes[start:end], dtype="<f4").reshape(shape)
-        return found
+            raise self._make_mismatch_error(f"the tensor {name} has the wrong type, shape or size")
+        array: Array = np.frombuffer(self._bytes[start:end], dtype="<f4").reshape(shape)
+        return array
 
-    def _unlike(self, what: str) -> Corrupt:
-        return Corrupt(f"the weights are not those of {self._model.name} ({what})", self._model.pull_hint)
+    def _make_mismatch_error(self, what: str) -> Corrupt:
+        return Corrupt(f"the weights do not match {self._model.name} ({what})", self._model.pull_hint)

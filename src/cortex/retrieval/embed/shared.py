@@ -19,17 +19,17 @@ from cortex.retrieval.embed.embedder import Embedder, Vectors
 from cortex.retrieval.embed.model_files import DIMENSION, LocalModel
 from cortex.settings import Settings
 
-# Texts in one message. Between two, the resident process can end or serve another client.
+# The most texts in one message. Between messages, the resident process can exit or serve another client.
 TEXTS_MAX = 16
-# After this long without an answer, this process loads the model itself. It is within `embedder.timeout_ms`.
+# After this long without a response, this process loads the model itself. It is below `embedder.timeout_ms`.
 ANSWER_SECONDS = 7
 
 
 class SharedEmbedder:
-    """Asks the resident process, which it starts if `may_start`. Where that fails, it loads the model itself."""
+    """An embedder that uses the resident process, starting it if `may_start`, and otherwise loads the model itself."""
 
     def __init__(self, settings: Settings, folder: Path, model: LocalModel, *, may_start: bool = True) -> None:
-        """Raises as loading the model does."""
+        """Connect, or load the model. Raises the same errors as `LocalEmbedder`."""
         self.name = model.version
         self._settings, self._folder, self._model = settings, folder, model
         self._files = resident.locate_files(settings.home)
@@ -40,12 +40,11 @@ class SharedEmbedder:
             self._load_own()
 
     def embed(self, texts: Sequence[str], /) -> Vectors:
-        """One row for each text."""
         parts = [self._embed_part(list(texts[start : start + TEXTS_MAX])) for start in range(0, len(texts), TEXTS_MAX)]
         return np.concatenate(parts) if parts else np.empty((0, DIMENSION), "f4")
 
     def knows_words(self, text: str) -> bool:
-        """As `LocalEmbedder.knows_words`."""
+        """See `LocalEmbedder.knows_words`."""
         answer = self._ask("knows_words", text)
         return bool(self._load_own().knows_words(text) if answer is None else answer)
 
@@ -60,7 +59,7 @@ class SharedEmbedder:
             return self._own
 
     def _ask(self, question: str, value: str | list[str] | None) -> Any:
-        """The answer of the resident process; None if it has none, now or for good."""
+        """Return the resident process's response, or None if this process must use its own model."""
         if self._own is not None:
             return None
         order = marshal.dumps(
@@ -77,7 +76,7 @@ class SharedEmbedder:
         return None
 
     def _exchange(self, order: bytes, check: launch.WaitCheck) -> bytes | None:
-        """Send an order and return the answer; None if no process runs, or it ended meanwhile."""
+        """Send a request and return the response, or None if no process is running or it exited meanwhile."""
         if (greeted := launch.await_greeting(self._files.address, check)) is None:
             return None
         with closing(greeted[0]) as connection, suppress(ConnectionError):

@@ -38,7 +38,7 @@ class _TokenizerFile(Struct):
 
 
 class UnigramTokenizer:
-    """Read from a `tokenizer.json` whose hash was checked. Safe for several threads."""
+    """A thread-safe tokenizer, read from a `tokenizer.json` whose hash was verified."""
 
     def __init__(self, path: Path, tokens_max: int) -> None:
         file = msgspec.json.decode(path.read_bytes(), type=_TokenizerFile)
@@ -55,7 +55,7 @@ class UnigramTokenizer:
         self._room = tokens_max - 2
 
     def encode(self, text: str) -> list[int]:
-        """The tokens of the start of a text, between those for start and end."""
+        """Encode the start of a text, between the start and end tokens."""
         tokens: list[int] = []
         for word, _ in self._splitter.pre_tokenize_str(self._normalizer.normalize_str(text)):
             tokens += self._split_word(word[: self._room * self._piece_chars_max])
@@ -64,7 +64,7 @@ class UnigramTokenizer:
         return [_START, *tokens[: self._room], _END]
 
     def _split_word(self, word: str) -> list[int]:
-        """Viterbi: `best[end]` holds the score of the best split of `word[:end]`, its last piece's start and token."""
+        """Split a word with Viterbi. `best[end]` has the score, last start and last token for `word[:end]`."""
         best = [(0.0, 0, _UNKNOWN)] + [(-math.inf, 0, _UNKNOWN)] * len(word)
         for start in range(len(word)):
             for end in range(start + 1, min(len(word), start + self._piece_chars_max) + 1):
