@@ -21,7 +21,6 @@ HELP_COLUMNS = 80
 
 
 def main() -> int:
-    """Run the command line of this process and return its exit code."""
     try:
         if sys.argv[1:] == ["--version"]:
             # Answered before anything is imported: scripts and editors ask this often.
@@ -88,7 +87,6 @@ def _count_columns() -> int:
 
 
 def _tune_process(arguments: list[str]) -> None:
-    """Turn off features that only cost time in a short command."""
     if not names_command(arguments, LONG_RUNNING):
         _collect_rarely()
     if names_command(arguments, SINGLE_THREADED):

@@ -62,7 +62,6 @@ class App:
         return cast("R", await invoke_request(context or self.current_context(), request))
 
     def close(self) -> None:
-        """Finish the queued work and close the database."""
         self.context.sync.close()
         self.context.private.close()
         for end in self.context.ending:
@@ -224,7 +223,6 @@ def _load_membership() -> "MembershipCommands":
 
 
 def without_file(settings: Settings, cwd: Path | None = None) -> Context:
-    """Create the context for an operation that needs no database."""
     absent: Any = None
     return Context(
         database=absent,
@@ -247,5 +245,4 @@ def actor_of(settings: Settings) -> str:
 
 
 def actor_name(raw: str) -> str:
-    """Turn a client's or user's name into an author name that the ledger accepts."""
     return _INVALID_NAME_CHARS.sub("-", raw).strip("-")[: limits.AGENT_CHARS_MAX] or "unknown"

@@ -85,7 +85,6 @@ def format_address(path: str, name: str) -> str:
 
 
 def leave_unchecked(record: AnchorRecord, reason: str) -> Anchor:
-    """Return the anchor for a record that could not be compared with any code."""
     return Anchor(path=record.path, name=record.name, state="unchecked", reason=reason)
 
 

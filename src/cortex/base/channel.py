@@ -70,7 +70,6 @@ class SocketChannel:
 
 
 def abbreviate(path: str) -> str:
-    """Return a short checksum of a path, for use in a file name."""
     return f"{zlib.crc32(os.fsencode(path)):08x}"
 
 
@@ -90,7 +89,6 @@ def name_files(folder: str, place: str, installation: str) -> str:
 
 
 def read_address(address_file: "str | os.PathLike[str]") -> str | None:
-    """Return the socket or pipe address that a background process has published, or None."""
     try:
         with open(address_file, "rb") as file:
             return os.fsdecode(file.read()) or None

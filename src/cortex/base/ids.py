@@ -32,7 +32,6 @@ def dashed(digits: str) -> str:
 
 
 def plain(identifier: str) -> str:
-    """Return the hex digits of an id, in lowercase and without dashes."""
     return identifier.replace("-", "").lower()
 
 

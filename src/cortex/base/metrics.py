@@ -29,7 +29,6 @@ class MetricValue:
             self._value += count
 
     def set(self, value: float) -> None:
-        """Set the value of a gauge."""
         self._value = value
 
     def follow(self, read: Callable[[], float]) -> None:
@@ -69,7 +68,6 @@ class Distribution:
 
 
 def sum_counts(distributions: Iterable[Distribution]) -> dict[float, int]:
-    """Return the combined cumulative count of the distributions for each bound."""
     totals: dict[float, int] = {}
     for distribution in distributions:
         for bound, count in distribution.read()[0]:

@@ -18,7 +18,6 @@ _WORD_CHARS_MAX = 16
 
 
 def flatten(text: str) -> str:
-    """Return the text on one line, without invisible characters."""
     return _SPACE.sub(" ", _HIDDEN.sub(" ", text)).strip()
 
 

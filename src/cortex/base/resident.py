@@ -29,13 +29,11 @@ _POLL_SECONDS = 0.02
 
 
 def locate_files(home: Path) -> DaemonFiles:
-    """Return the files of this installation's resident process for a Cortex home."""
     folder, place, installation = channel.locate_resident(str(home))
     return DaemonFiles(Path(folder), place, installation, title="the resident process", log_name="resident.log")
 
 
 def is_enabled(settings: "Settings") -> bool:
-    """Check whether the `resident` setting allows the process in this environment."""
     if settings.resident == "auto":
         return settings.edge_mode == "off" and invocation.ENVIRON.get("CI", "").lower() in ("", "0", "false")
     return settings.resident == "on"
@@ -137,7 +135,6 @@ def _list_starts(files: DaemonFiles) -> list[float]:
 
 
 def _is_starting(files: DaemonFiles, starts: list[float]) -> bool:
-    """Check whether the most recently started process has not acquired its lock yet."""
     if not starts or time.time() - starts[-1] > STARTING_SECONDS:
         return False
     lock = stat_or_none(files.listening_lock)

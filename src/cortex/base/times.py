@@ -104,7 +104,6 @@ def _read_moments(typed: str, now: datetime, *, ahead: bool) -> tuple[datetime, 
 
 
 def next_midnight(stored: str) -> str:
-    """Return the start of the local day after a stored time."""
     return read_span("today", stored)[1]
 
 
@@ -120,7 +119,6 @@ def is_stored(text: str) -> bool:
 
 
 def parse(stored: str) -> datetime:
-    """Convert a stored time to a datetime."""
     return datetime.fromisoformat(stored)
 
 
@@ -151,7 +149,6 @@ def _to_seconds(text: str) -> int:
 
 
 def now() -> str:
-    """Return the current wall-clock time in the stored form."""
     global _second  # noqa: PLW0603  # formatting the second is most of the work, so it is cached
     seconds, nanos = divmod(time.time_ns(), 1_000_000_000)
     cached_seconds, text = _second

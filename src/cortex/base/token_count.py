@@ -14,7 +14,6 @@ def count(text: str) -> int:
 
 
 def cut(text: str, max_tokens: int) -> str:
-    """Return the longest prefix of `text` that has at most `max_tokens` tokens."""
     for number, match in enumerate(_PIECE.finditer(text)):
         if number == max_tokens:
             return text[: match.start()]

@@ -26,13 +26,11 @@ _NOTHING = nullcontext()
 
 
 def set_tracer(spans: Spans | None) -> None:
-    """Set the tracer, or turn tracing off with None."""
     global _spans  # noqa: PLW0603  # a process has one tracer
     _spans = spans
 
 
 def span(name: str, **attributes: Any) -> AbstractContextManager[Any]:
-    """Open a span for the duration of a block."""
     return _NOTHING if _spans is None else _spans.begin(name, attributes)
 
 

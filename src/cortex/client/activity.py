@@ -40,7 +40,6 @@ async def call_with_record(settings: Settings, call: Call, request: Any) -> Any:
 
 
 async def _merge_activity(settings: Settings, call: Call, request: ListActivity) -> Activity:
-    """Return the agent sessions of this machine and of the server as one list."""
     record = ActivityRecord.locate(settings)
     joined = await sessions.read_sessions(record, EVERYWHERE)
     await _remove_forgotten(record, joined, call)
@@ -59,7 +58,6 @@ async def _merge_activity(settings: Settings, call: Call, request: ListActivity)
 
 
 async def _add_local_clients(settings: Settings, status: Status) -> Status:
-    """Add the clients that are installed on this machine to the server's status."""
     clients = _merge_clients(await asyncio.to_thread(list_clients, settings), status.clients)
     last = max(filter(None, [status.last_activity_at, *(client.last_used_at for client in clients)]), default=None)
     return structs.replace(status, clients=clients, last_activity_at=last)

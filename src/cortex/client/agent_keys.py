@@ -77,7 +77,6 @@ async def _grant_trust(local_signer: LocalSigner, request: AddAgent, result: Age
 
 
 async def add_key(local_signer: LocalSigner, request: AddAgentKey) -> AgentChange:
-    """Create another key for an agent, signed with one of its keys on this machine."""
     agent: AgentView = await local_signer.call(ShowAgent(name=request.name))
     key_path = Path(request.key) if request.key else agent_keys.agent_path(local_signer.home, agent.log, request.name)
     if await asyncio.to_thread(files.stat_or_none, key_path) is None:
@@ -116,7 +115,6 @@ async def rotate(local_signer: LocalSigner, request: RotateAgentKey) -> AgentCha
 
 
 def _get_key_projects(agent: AgentView, key: EventSigner) -> list[str]:
-    """Return the projects in which an agent's key may vote."""
     return next((agent_key.projects for agent_key in agent.keys if agent_key.public == key.public), ALL)
 
 

@@ -195,7 +195,6 @@ class Client:
         emit: Emit | None = None,
         uploads: Sequence[SourceFile] = (),
     ) -> R:
-        """Send a valid request to the server and return its response."""
         operation = BY_REQUEST[type(request)]
         http_call = http.to_http(operation, request)
         if any(field.use != "private" for field in file_fields.file_fields(operation.request)):
@@ -235,7 +234,6 @@ class Client:
             await asyncio.wait({request_task, watchdog})
 
     async def _wait_until_unresponsive(self) -> None:
-        """Return when a health check fails."""
         with contextlib.suppress(httpx2.HTTPError):
             while True:
                 await asyncio.sleep(CLIENT_SILENCE_SECONDS)

@@ -97,7 +97,6 @@ class ResponseFiles:
 
     @property
     def accept(self) -> str:
-        """The value of the Accept header."""
         return "application/json, multipart/mixed" if self.targets or self._emit else "application/json"
 
     def __enter__(self) -> Self:

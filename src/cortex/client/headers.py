@@ -33,7 +33,6 @@ def former_projects_header(settings: Settings, folder: Path) -> dict[str, str]:
 
 
 def missing_key_error(node: str) -> Unauthenticated:
-    """Return the error for a client that has a server URL but no API key."""
     return Unauthenticated(
         f"{node} needs an API key, and none is set",
         "set CORTEX_KEY (the setting `key`); to create a key, run `cortex key create --name NAME` on the server",

@@ -22,7 +22,6 @@ class NodeApp(App):
         self._clients: dict[str, Client] = {}
 
     async def call(self, request: Request[R], *, context: Context | None = None) -> R:
-        """Run a request on the server, on the private database, or on both."""
         context = context or self.context
         project = context.caller.project
         if project not in self._clients:

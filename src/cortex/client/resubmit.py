@@ -32,7 +32,6 @@ async def resubmit(local_signer: LocalSigner, request: ResubmitVotes) -> Resubmi
 
 
 async def _fetch_proof(local_signer: LocalSigner, vote: str) -> ProofOfVote | None:
-    """Return the proof of a vote, or None if the log lacks it."""
     try:
         proof: ProofOfVote = await local_signer.call(ProveVote(vote=vote, text=False))
     except NotFound:

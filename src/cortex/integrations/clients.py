@@ -106,7 +106,6 @@ class ClientProgram(NamedTuple):
 
     @property
     def tool_matchers(self) -> dict[str, str | None]:
-        """The matcher of each event that `--code` installs."""
         return {hook.event: hook.matcher for hook in (self.edit_hook, self.shell_hook) if hook}
 
 
@@ -246,5 +245,4 @@ BY_NAME: Mapping[str, ClientProgram] = {host.name: host for host in HOSTS}
 
 
 def agent_name(host: str) -> str:
-    """Return the author name of a client's agents, such as `claude-code@laptop`."""
     return machine.name_agent_here(host)

@@ -34,13 +34,11 @@ def this_machine() -> MachinePaths:
 
 
 def files_to_write(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
-    """Return each file whose folder exists, or else the first that applies to this machine."""
     paths = all_files(files, scope, machine)
     return [path for path in paths if path.parent.is_dir()] or paths[:1]
 
 
 def all_files(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
-    """Return all the files that a client may read in a scope on this machine."""
     if scope == "project":
         return [machine.project / name for name in files.project]
     folders = client_folders.client_folders(machine.home, machine.environ, machine.system)

@@ -42,13 +42,11 @@ class _Record(Struct, frozen=True):
 
 
 def files_in_projects(home: Path) -> set[Path]:
-    """Return the project files that Cortex changed and has not restored."""
     records = [_read(record) for record in (home / _FOLDER).glob("*.json")]
     return {Path(record.path) for record in records if record is not None and not record.private}
 
 
 def load(home: Path, target: Path) -> FileBackup | None:
-    """Return the backup of a file, or None if there is none or it cannot be read."""
     record = _load_record(home, target)
     if record is None:
         return None
@@ -64,7 +62,6 @@ def digest(data: bytes) -> str:
 
 
 def copy_path(home: Path, target: Path) -> Path:
-    """Return the path of a file's backup copy."""
     return home / _FOLDER / f"{digest(os.fsencode(target))[:12]}-{target.name.lstrip('.')}"
 
 

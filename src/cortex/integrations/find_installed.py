@@ -49,12 +49,10 @@ class InstalledEntry(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The name to show to the user."""
         return f"{self.host.title} {self.kind}{' in this project' if self.scope == 'project' else ''}"
 
     @property
     def mending(self) -> str:
-        """The command that reinstalls this entry."""
         scope = " --scope project" if self.scope == "project" else ""
         hooks = (" --hooks" if self.keeps else f" --hooks {NO_KEEP}") if self.kind == "hooks" else ""
         return f"`cortex install --client {self.host.name}{scope}{hooks}`"
@@ -84,7 +82,6 @@ Found: TypeAlias = TestableCommand | SkipReason | CortexError
 
 
 def find_installed(home: Path, machine: MachinePaths) -> list[tuple[InstalledEntry, Found]]:
-    """Return the Cortex entries in the user and project files of all clients."""
     entries: dict[str, tuple[InstalledEntry, Found]] = {}
     for link in _list_candidates(home, machine):
         try:
@@ -100,13 +97,10 @@ def find_installed(home: Path, machine: MachinePaths) -> list[tuple[InstalledEnt
 
 
 def _check_tools(link: InstalledEntry, home: Path, machine: MachinePaths) -> AccessReport | None:
-    """Check whether a server's tools are visible and allowed in the current project."""
     if link.kind != "server":
         return None
     text = reversible_edit.text_of(link.path) or ""
-    config = settings.load(
-        flags={"home": str(home)}, environ=_filter_inherited_variables(machine), cwd=machine.project
-    )
+    config = settings.load(flags={"home": str(home)}, environ=_filter_inherited_variables(machine), cwd=machine.project)
     access = tool_access.read_access(link.host, "project", machine, config, text, {})
     granted = tool_permissions.list_granted(link.host, link.scope, machine, home)
     is_own = link.remembered or link.scope == "user"
@@ -192,9 +186,7 @@ def _read_hooks(link: InstalledEntry, text: str, machine: MachinePaths) -> Testa
     if any(events.action_for(event) not in newer for event in missing):
         raise _make_missing_error(link, f"the Cortex hook is missing for {', '.join(missing)}")
     event = next(event for event in link.host.events if events.action_for(event) == "recall")
-    command = _parse_command(
-        link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, machine
-    )
+    command = _parse_command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, machine)
     if missing and isinstance(command, TestableCommand):
         lacks_shell = any(events.action_for(event) == "shell" for event in missing)
         purpose = "saves uncommitted files before shell commands" if lacks_shell else "adds facts to prompts"
@@ -233,7 +225,6 @@ def _parse_command(
 
 
 def _extract_program(words: list[str]) -> list[str]:
-    """Return the leading words that start Cortex, or [] if the command starts something else."""
     name = PurePosixPath(words[0].replace("\\", "/")).name
     if "$" in words[0]:  # a variable that the client expands
         return []

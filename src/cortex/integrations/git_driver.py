@@ -62,7 +62,6 @@ def list_driver_settings(program: tuple[str, ...]) -> dict[str, str]:
 
 
 def install_driver(config: Path, program: tuple[str, ...], home: Path) -> bool:
-    """Write the settings, and return whether any was missing."""
     record = _locate_record(config, home)
     if not record.exists():
         private_files.make(record, json.dumps(str(config)))
@@ -92,14 +91,13 @@ def uninstall_driver(scope: _Scope | None, home: Path, *, dry_run: bool) -> list
 
 
 def find_outdated_scopes() -> list[_Scope]:
-    """Return the scopes whose driver was written by another Cortex version. It still works, and `install` updates it."""
+    """Return the scopes whose driver another Cortex version wrote. It still works, and `install` updates it."""
     scopes: list[_Scope] = ["user", "project"] if shutil.which("git") else []
     drivers = {scope: _read_driver(config) for scope in scopes if (config := _locate_config(scope))}
     return [scope for scope, driver in drivers.items() if driver and not driver.startswith(_build_git_first_script())]
 
 
 def is_base_shown() -> bool:
-    """Check whether git is set to show the base between conflict markers."""
     return _run_git("config", "--get", "merge.conflictStyle") in {"diff3", "zdiff3"}
 
 

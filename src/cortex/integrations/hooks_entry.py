@@ -23,7 +23,6 @@ _HOOK = re.compile(r"\bcortex(?:\.exe)?[\"']? hook ")
 
 
 def hooks_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
-    """Return the edit that adds or removes Cortex's hooks in the file at `path`."""
     hooks = host.hooks
     assert hooks is not None, f"{host.name} supports hooks"
     top = _locate_events(hooks, path)
@@ -89,7 +88,6 @@ def split_words(line: str) -> list[str]:
 
 
 def _locate_events(hooks: Hooks, path: Path) -> json_edit.Place:
-    """Return the JSON path of the events in this file."""
     return () if hooks.top is not None and path.match(hooks.top) else ("hooks",)
 
 
@@ -99,7 +97,6 @@ def _build_entry(hooks: Hooks, line: str, seconds: int) -> dict[str, Json]:
 
 
 def _put_hook(text: str, place: json_edit.Place, entry: dict[str, Json], matcher: str | None, *, grouped: bool) -> str:
-    """Set Cortex's hook for one event, in its existing position or after the other hooks."""
     entries = json_edit.get_value(json_edit.parse(text), place)
     own_place = next(_find_own_places(entries), None)
     tools: dict[str, Json] = {"matcher": matcher} if matcher else {}
@@ -116,7 +113,6 @@ def _put_hook(text: str, place: json_edit.Place, entry: dict[str, Json], matcher
 
 
 def _remove_unwanted_hooks(text: str, top: json_edit.Place, wanted: Container[str]) -> str:
-    """Remove Cortex's hooks from the events that are not in `wanted`."""
     for event, places in _find_own_hooks(json_edit.get_value(json_edit.parse(text), top)).items():
         if event not in wanted:
             text = _remove_hooks(text, "", (*top, event), places)

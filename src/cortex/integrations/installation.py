@@ -117,7 +117,6 @@ def installed_state(host: ClientProgram, scope: Scope, machine: MachinePaths, ho
 def _read_trusted_files(
     host: ClientProgram, files: Files, scope: Scope, machine: MachinePaths, home: Path
 ) -> Iterator[tuple[Path, str]]:
-    """Yield the path and text of each file that is trusted and readable."""
     for path in all_files(files, scope, machine):
         if _is_trusted(path, scope, home):
             with suppress(CortexError):
@@ -151,9 +150,7 @@ def uninstall_edits(
         edits = uninstall_edits(host, "user", machine, home, launch)
         changed_files = file_backup.files_in_projects(home)
         for folder in dict.fromkeys(folder for path in changed_files for folder in path.parents):
-            project_edits = uninstall_edits(
-                host, "project", machine._replace(project=folder), home, launch, staying
-            )
+            project_edits = uninstall_edits(host, "project", machine._replace(project=folder), home, launch, staying)
             edits += [edit for edit in project_edits if project_detection.resolve_path(edit.path) in changed_files]
         return edits
     sharing = worktree_setup.COPYING_HOSTS if host.name in worktree_setup.COPYING_HOSTS else ()
@@ -161,9 +158,7 @@ def uninstall_edits(
         installed_state(clients.BY_NAME[name], scope, machine, home).code for name in sharing if name in staying
     )
     granted = tool_permissions.list_granted(host, scope, machine, home)
-    grant = Grant(
-        granted or (tool_access.ALLOWABLE_TOOLS if _has_lost_records(host, scope, machine, home) else ())
-    )
+    grant = Grant(granted or (tool_access.ALLOWABLE_TOOLS if _has_lost_records(host, scope, machine, home) else ()))
     all_parts = _list_parts(host, all_files, scope, machine, launch, grant)
     parts = [edit for part, edit in all_parts if part != "worktrees" or not is_shared]
     if scope == "project":
@@ -197,8 +192,7 @@ def _list_parts(
     ]
     if host.hooks is not None:
         parts += [
-            ("hooks", hooks_entry.hooks_edit(host, path, launch))
-            for path in find(host.hooks.files, scope, machine)
+            ("hooks", hooks_entry.hooks_edit(host, path, launch)) for path in find(host.hooks.files, scope, machine)
         ]
     if host.approvals is not None and (grant.owned or grant.adding):
         paths = find(host.approvals.files, scope, machine)

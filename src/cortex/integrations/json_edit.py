@@ -64,7 +64,6 @@ def parse(text: str, form: Form = "commas") -> Json:
 
 
 def get_value(document: Json, path: Place) -> Json:
-    """Return the value at `path`, or None."""
     for step in path:
         if isinstance(document, dict) and isinstance(step, str):
             document = document.get(step)
@@ -76,12 +75,10 @@ def get_value(document: Json, path: Place) -> Json:
 
 
 def members_of(value: Json) -> dict[str, Json]:
-    """Return the value if it is an object, otherwise {}."""
     return value if isinstance(value, dict) else {}
 
 
 def elements_of(value: Json) -> list[Json]:
-    """Return the value if it is a list, otherwise []."""
     return value if isinstance(value, list) else []
 
 
@@ -166,7 +163,6 @@ def _find_end(plain: str, begin: int) -> int:
 
 
 def _list_items(plain: str, begin: int) -> list[_Item]:
-    """Return the items of the object or list at `begin`, or [] for any other value."""
     items: list[_Item] = []
     if plain[begin] not in "{[":
         return items
@@ -204,7 +200,6 @@ def _nest_value(path: Place, value: Json) -> Json:
 
 
 def _append_item(source: _Source, begin: int, items: list[_Item], step: Step, value: Json) -> str:
-    """Append an item to the object or list at `begin`."""
     text, newline = source.text, line_end(source.text)
     name = f"{json.dumps(step, ensure_ascii=False)}: " if isinstance(step, str) else ""
     inline = _is_inline(source, begin, items)

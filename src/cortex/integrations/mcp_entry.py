@@ -46,7 +46,6 @@ class LaunchCommand(NamedTuple):
 
 
 def server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) -> FileEdit:
-    """Return the edit that adds or removes the server's entry in the file at `path`."""
     form, place = host.servers.form, (host.servers.key, SERVER_NAME)
     parse = partial(_parse_config, host)
 
@@ -89,7 +88,6 @@ def list_other_names(host: ClientProgram, text: str) -> list[str]:
 
 
 def visibility_fields(host: ClientProgram) -> dict[str, Json]:
-    """Return the fields of an entry that put its tools into every request."""
     return {name: value if isinstance(value, bool) else [*value] for name, value in host.servers.visible.items()}
 
 
@@ -119,7 +117,6 @@ def _remove_wait(host: ClientProgram, text: str) -> str:
 
 
 def entry_settings(words: Iterable[str], environment: Mapping[str, Json]) -> dict[str, str]:
-    """Return the settings that a Cortex command gets from its options or its environment."""
     _, flags = split_options(words)
     values = {name: flags.get(name, environment.get(variable)) for name, variable in _VARIABLES.items()}
     return {name: value for name, value in values.items() if isinstance(value, str)}
@@ -165,7 +162,6 @@ def is_written_by_install(entry: Json) -> bool:
 
 
 def is_server(entry: Json) -> bool:
-    """Check whether an entry starts the MCP server of any Cortex installation."""
     arguments = elements_of(members_of(entry).get("args"))
     starts = any(arguments[at : at + 2] == _START for at in range(len(arguments)))
     return starts and any("cortex" in str(word) for word in (members_of(entry).get("command"), *arguments))

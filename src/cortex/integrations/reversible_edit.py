@@ -261,7 +261,6 @@ def _decode(data: bytes | None, *, marked: bool = True) -> tuple[str, bytes]:
 
 @contextlib.contextmanager
 def name_file_in_errors(target: Path) -> Iterator[None]:
-    """Prefix the message of any CortexError in the block with the file's path."""
     try:
         yield
     except CortexError as error:

@@ -39,7 +39,6 @@ user that hold in every repository. See `cortex --help` for more.
 
 
 def rules(path: Path, *, code: bool = False) -> FileEdit:
-    """Return the edit that writes the instructions as rules, which are read at every start."""
     if path.name == "AGENTS.md":
         return _build_section_edit(path, "", f"## Project memory\n\n{_get_instructions(code)}")
     head = next(head for end, head in _HEADS.items() if path.name.endswith(end))

@@ -41,7 +41,6 @@ class _Trial(NamedTuple):
 
 
 async def check(entries: list[tuple[InstalledEntry, Found]]) -> list[Check]:
-    """Return one check for each entry, in order."""
     commands = [command for _, command in entries if isinstance(command, TestableCommand)]
     results: list[str | CortexError] = []
     if commands:
@@ -209,7 +208,6 @@ def _kill(process: asyncio.subprocess.Process) -> None:
 
 
 def _read_last_line(errors: IO[bytes]) -> str:
-    """Return the last non-empty line of a process's standard error."""
     errors.seek(max(0, errors.seek(0, os.SEEK_END) - HOST_COMPLAINT_BYTES_MAX))
     lines = errors.read().decode(errors="replace").split("\n")
     return next((line for line in reversed(lines) if line.strip()), "")

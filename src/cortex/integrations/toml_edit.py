@@ -79,7 +79,6 @@ def _set_key(text: str, path: tuple[str, ...], name: str, value: Json) -> str:
 
 
 def _find_body(text: str, path: tuple[str, ...]) -> tuple[int, int] | None:
-    """Return the offsets of the lines below the header of exactly this table."""
     for start, end in _find_spans(text, path):
         body = text.find("\n", start) + 1 or end
         if _parse_header(text[start:body]) == path:

@@ -59,7 +59,6 @@ class ToolAccess(NamedTuple):
         return tuple(tool for tool, rule in self.rules.items() if (rule.decision if rule else None) == decision)
 
     def describe_restrictions(self) -> list[str]:
-        """Return one clause for each of the user's rules that blocks tools or requires a prompt."""
         tools: dict[ToolRule, list[str]] = {}
         for tool, rule in self.rules.items():
             if rule is not None and rule.decision != "allow":

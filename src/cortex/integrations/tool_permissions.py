@@ -35,7 +35,6 @@ class Grant(NamedTuple):
 
     @property
     def tools(self) -> tuple[str, ...]:
-        """The earlier and the new tools."""
         return tuple(dict.fromkeys((*self.owned, *self.adding)))
 
 
@@ -43,21 +42,18 @@ NO_GRANT = Grant()
 
 
 def list_granted(host: ClientProgram, scope: Scope, machine: MachinePaths, home: Path) -> tuple[str, ...]:
-    """Return the tools that `cortex install` allowed for a client."""
     paths = [] if host.approvals is None else all_files(host.approvals.files, scope, machine)
     backups = [file_backup.load(home, project_detection.resolve_path(path)) for path in paths]
     return tuple(tool for backup in backups if backup is not None for tool in backup.granted.tools)
 
 
 def qualify_name(host: ClientProgram, tool: str) -> str:
-    """Return a tool's name as it appears in a client's permission lists."""
     if host.approvals is not None and host.approvals.style == "policies":
         return f"mcp_{SERVER_NAME}_{tool}"
     return f"mcp__{SERVER_NAME}__{tool.replace('.', '_')}"
 
 
 def permissions_edit(host: ClientProgram, path: Path, grant: Grant) -> FileEdit:
-    """Return the edit that adds or removes the permissions in the file at `path`."""
     assert host.approvals is not None, f"{host.name} reads permissions from a file"
     if host.approvals.style == "tables":
         edit = _edit_tables(path, (host.servers.key, SERVER_NAME), grant)

@@ -26,7 +26,6 @@ _CURSOR_COPY = (
 
 
 def list_edits(host: ClientProgram, project: Path) -> list[FileEdit]:
-    """Return the edits for a client, if `project` is the main checkout of a repository."""
     if not (project / ".git").is_dir():
         return []
     if host.name in COPYING_HOSTS:

@@ -30,7 +30,6 @@ class MessageBatch:
         return [message.id for message in self.messages if isinstance(message, JSONRPCRequest)]
 
     def refuse(self, request_id: RequestId, error: CortexError) -> None:
-        """Answer a request with an error instead of serving it."""
         request = next(each for each in self.messages if isinstance(each, JSONRPCRequest) and each.id == request_id)
         self.messages.remove(request)
         self.answers.append(jsonrpc.refusal(error, request))
@@ -68,7 +67,6 @@ def apply_rate_limit(sent: JSONRPCMessage | MessageBatch, admit: Callable[[], No
 
 
 def refuse_all(error: CortexError, sent: JSONRPCMessage | MessageBatch | None) -> jsonrpc.Outgoing:
-    """Return the error response for a message, or for every request of a batch."""
     if not isinstance(sent, MessageBatch):
         return jsonrpc.refusal(error, sent)
     for request_id in sent.request_ids:

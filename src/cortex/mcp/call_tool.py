@@ -72,7 +72,6 @@ async def call(
 
 
 async def result_text(session: ClientSession, calling: Calling, request: Request[Any]) -> str:
-    """Run a request and return only the text of its result."""
     form = _ResultFormat(session.settings.mcp_result_tokens, structured=False)
     result = await _answer(session, calling, BY_REQUEST[type(request)], request, form)
     return str(result["content"][0]["text"])
@@ -126,7 +125,6 @@ def _build_error_result(error: CortexError) -> dict[str, Any]:
 
 
 def _cap_briefing_budget(request: Request[Any], session: ClientSession, form: _ResultFormat) -> Request[Any]:
-    """Limit a briefing's token budget to that of one result."""
     if "max_tokens" not in request.__struct_fields__:
         return request
     share, total = _BRIEFING_SHARE if form.structured else (1, 1)
@@ -201,7 +199,6 @@ def _choose_page_size(
 def _describe_truncation(
     session: ClientSession, fitted: token_budget.TruncatedResponse, response: Struct, tokens_max: int
 ) -> str:
-    """Return a note that says what was cut and how to get it."""
     show = lists.listed_name("cortex_show", session.settings)
     sentences = [
         f"{shown} of {total} {name} shown; request fewer, or narrow the query."

@@ -28,7 +28,6 @@ def identify_stdio() -> McpConnection:
 
 
 def format_header(connection: McpConnection) -> str:
-    """Return the value of CONNECTION_HEADER."""
     return f"{connection.id} {connection.processes[0]}"
 
 

@@ -24,7 +24,6 @@ _SEPARATORS = re.compile(r"[^a-z0-9]+")
 
 
 def gets_structured(settings: Settings, client_name: str) -> bool:
-    """Check whether a client gets output schemas and structured content."""
     if settings.mcp_structured != "auto":
         return settings.mcp_structured == "on"
     # A bridge may append its own name in parentheses: "claude-ai (via mcp-remote 0.1.29)".

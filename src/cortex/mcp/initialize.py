@@ -73,7 +73,6 @@ _OPEN_CAPABILITIES = {"experimental", "extensions"}
 
 
 def compose_instructions(tool_sets: tuple[str, ...]) -> str:
-    """Return the model's instructions for these tool sets."""
     memory = [INSTRUCTIONS] if tool_sets != ("code",) else []
     return "\n".join([*memory, CODE_INSTRUCTIONS] if {"code", "all"} & {*tool_sets} else memory)
 
@@ -130,13 +129,11 @@ def reply(request_id: str | int | None, **outcome: object) -> bytes:
 
 
 def client_name_in(line: bytes) -> str | None:
-    """Return the client's name from a valid `initialize` request, or None for any other line."""
     request = read_request(line)
     return str(request["params"]["clientInfo"]["name"]) if _is_initialize(request) else None
 
 
 def is_initialized(line: bytes) -> bool:
-    """Check whether a line is the client's `initialized` notification."""
     message = read_request(line)
     return isinstance(message, dict) and message.get("method") == "notifications/initialized" and "id" not in message
 

@@ -78,13 +78,11 @@ def read(data: bytes) -> JSONRPCMessage:
 
 
 def refusal(error: CortexError, message: JSONRPCMessage | None = None) -> JSONRPCError:
-    """Return the error response for a rejected message."""
     request_id = message.id if isinstance(message, JSONRPCRequest) else None
     return JSONRPCError(jsonrpc="2.0", id=request_id, error=ErrorData(code=INVALID_REQUEST, message=error_text(error)))
 
 
 def id_in_use(request_id: RequestId) -> Conflict:
-    """Return the error for a request that reuses the id of a pending one."""
     return Conflict(f"a request with the id {request_id!r} is still in progress", "give every request its own id")
 
 
@@ -102,14 +100,12 @@ def error_text(error: CortexError) -> str:
 
 
 def encode(message: Outgoing) -> bytes:
-    """Encode a message as JSON on one line."""
     if isinstance(message, list):
         return b"[" + b",".join(map(encode, message)) + b"]"
     return message.model_dump_json(by_alias=True, exclude_unset=True).encode()
 
 
 def _explain_invalid(data: bytes) -> NotAMessage:
-    """Return the error for invalid input, with the request's id if it can be read."""
     try:
         document = json.loads(data)
     except (ValueError, RecursionError):

@@ -56,7 +56,6 @@ def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, A
 
 
 def offered_presets(settings: Settings) -> tuple[str, ...]:
-    """Return the configured tool presets and those that they include."""
     chosen = {part for name in settings.mcp_tools for part in _INCLUDED.get(name, (name,))}
     return tuple(name for name in TOOL_PRESETS if name in chosen)
 

@@ -100,7 +100,6 @@ def project_of(folder: Path) -> str:
 
 
 def folder_of(uri: str) -> Path | None:
-    """Return the local folder of a `file:` URI, or None for any other URI."""
     try:
         parts = urlsplit(uri)
     except ValueError:

@@ -48,7 +48,6 @@ async def list_prompts(_calling: Calling, _params: PaginatedRequestParams | None
 
 
 async def get_prompt(session: ClientSession, calling: Calling, params: GetPromptRequestParams) -> GetPromptResult:
-    """Return a prompt as a user message."""
     spec = _PROMPTS.get(params.name)
     if spec is None:
         names = ", ".join(_PROMPTS)
@@ -64,7 +63,6 @@ async def get_prompt(session: ClientSession, calling: Calling, params: GetPrompt
 
 
 def _map_arguments(spec: _PromptSpec, arguments: dict[str, str]) -> dict[str, str]:
-    """Rename the arguments to the operation's names, and drop empty ones."""
     if unknown := arguments.keys() - spec.takes.keys():
         takes = " and ".join(spec.takes)
         raise Invalid(f"{spec.shown.name} has no argument {min(unknown)[:60]!r}", f"it takes {takes}")

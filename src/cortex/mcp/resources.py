@@ -40,7 +40,6 @@ _URI_CHARS_MAX = 2_048
 
 
 async def list_resources(_calling: Calling, _params: PaginatedRequestParams | None) -> ListResourcesResult:
-    """List the resources that have a fixed URI."""
     about = "The ledger's signed tree head, with which an outside party can verify it."
     return ListResourcesResult(
         resources=[
@@ -70,7 +69,6 @@ async def list_templates(_calling: Calling, _params: PaginatedRequestParams | No
 async def read_resource(
     session: ClientSession, calling: Calling, params: ReadResourceRequestParams
 ) -> ReadResourceResult:
-    """Return a resource's text, within the token budget of a result."""
     uri = str(params.uri)
     try:
         text, kind = await _read_text(session, calling, uri)

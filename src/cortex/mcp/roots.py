@@ -20,12 +20,10 @@ class RootsNeeded(Exception):
 
 
 def ask_for_roots() -> InputRequiredResult:
-    """Return the result that makes a client repeat its request with its roots."""
     return InputRequiredResult(input_requests={_KEY: ListRootsRequest()}, request_state=_KEY)
 
 
 def sends_roots_with_requests(calling: ServerRequestContext[Any, Any]) -> bool:
-    """Check whether the client has roots and uses this protocol version."""
     capabilities = calling.session.client_capabilities
     has_roots = capabilities is not None and capabilities.roots is not None
     return has_roots and calling.protocol_version in MODERN_PROTOCOL_VERSIONS

@@ -63,10 +63,9 @@ class ClientSession:
         # The workspace that this client created last. It is the default for requests that name none.
         self._workspace: str | None = None
         # Other resources of this client, by type. They are closed with the session.
-        self.beside: dict[type, Closeable] = {}
+        self.resources: dict[type, Closeable] = {}
 
     async def run(self, calling: Calling, request: Request[R]) -> R:
-        """Run a request for the client, and report progress if the client asked for it."""
         if self._calls_running >= limits.MCP_CALLS_MAX:
             raise Unavailable(
                 f"too many concurrent calls (the limit is {limits.MCP_CALLS_MAX})",
@@ -104,12 +103,10 @@ class ClientSession:
         return response
 
     def record_reply(self, calling: Calling, tool: str, response: Struct, result: dict[str, Any]) -> None:
-        """Add the result of the request that was just run to the activity record."""
         assert self._last is not None, "a request was run"
         self._recorder.add_reply(self._last.caller, client_name(calling), tool, response, result)
 
     def gets_structured(self, calling: Calling) -> bool:
-        """Check whether the response to this request has structured content or output schemas."""
         if calling.meta and calling.meta.get(hosts.STRUCTURED_META) is True:
             return True
         client = calling.session.client_params
@@ -122,11 +119,10 @@ class ClientSession:
         return self._last
 
     async def app(self) -> App:
-        """Return the application, opening it if needed."""
         return await self._opened()
 
     def close(self) -> None:
-        for resource in self.beside.values():
+        for resource in self.resources.values():
             resource.close()
 
 
@@ -166,7 +162,6 @@ class LazyApp:
         return NodeApp(self._settings)
 
     def close(self) -> None:
-        """Finish the queued work and close the database, if it was opened."""
         if self._opening is not None and self._opening.done() and not self._opening.exception():
             self._opening.result().close()
 
@@ -187,7 +182,6 @@ def owner(settings: Settings, resolver: ProjectResolver) -> Identify:
 
 
 def client_name(calling: Calling) -> str:
-    """Return the client's own name, in a form that the ledger accepts."""
     client = calling.session.client_params.client_info.name if calling.session.client_params else ""
     return actor_name(client) if client else _UNKNOWN_CLIENT
 

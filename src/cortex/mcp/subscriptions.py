@@ -84,7 +84,6 @@ class Subscriptions:
 
 
 async def subscribe(session: ClientSession, calling: Calling, params: SubscribeRequestParams) -> EmptyResult:
-    """Subscribe the client to change notifications for a resource."""
     try:
         await _get_subscriptions(session).add(calling, str(params.uri), calling.session.send_resource_updated)
     except CortexError as error:
@@ -119,9 +118,8 @@ async def listen(
 
 
 def _get_subscriptions(session: ClientSession) -> Subscriptions:
-    """Return a client's subscriptions, which are closed with its session."""
-    subscriptions = session.beside.get(Subscriptions)
+    subscriptions = session.resources.get(Subscriptions)
     if subscriptions is None:
-        subscriptions = session.beside[Subscriptions] = Subscriptions(session)
+        subscriptions = session.resources[Subscriptions] = Subscriptions(session)
     assert isinstance(subscriptions, Subscriptions), "entries are stored by their type"
     return subscriptions

@@ -50,12 +50,10 @@ class ToolList(Mapping[str, Operation]):
 
     @cached_property
     def listed(self) -> ListToolsResult:
-        """The result of `tools/list`."""
         return ListToolsResult(tools=[describe_tool(operation, self._settings) for operation in self.values()])
 
     @cached_property
     def without_output_schemas(self) -> ListToolsResult:
-        """The result of `tools/list` for a client that gets no structured content."""
         return ListToolsResult(tools=[tool.model_copy(update={"output_schema": None}) for tool in self.listed.tools])
 
 
@@ -66,7 +64,6 @@ class ToolCatalog:
         self._lists: dict[object, ToolList] = {}
 
     def offer(self, settings: Settings, grant: Permissions) -> ToolList:
-        """Return the tools of the configured sets that a client with these permissions may call."""
         kind = (settings.mcp_tools, settings.mcp_tool_names, grant.scope, grant.reach == EVERYWHERE)
         if (tool_list := self._lists.get(kind)) is None:
             tool_list = self._lists[kind] = ToolList(settings, grant)
@@ -85,12 +82,10 @@ def find_unlisted(tool_name: str) -> Operation | None:
 
 
 def called_name(name: str) -> str:
-    """Return the `tool_name` for a name that may be dotted."""
     return name.replace(".", "_")
 
 
 def describe_tool(operation: Operation, settings: Settings) -> Tool:
-    """Return an operation's entry in the tool list."""
     assert operation.mcp is not None
     assert len(operation.about) <= MCP_TEXT_CHARS_MAX, f"the description of {operation.name} is too long"
     assert len(f"{NAME}{operation.tool_name}") <= MCP_NAME_CHARS_MAX, f"the name of {operation.name} is too long"

@@ -92,6 +92,5 @@ def _format_relative_path(root: Path, folder: Path) -> str:
 
 
 def project_prefix(root: Path, context: NamingContext) -> str:
-    """Return the prefix for the paths of a repository, which is empty for the current project."""
     root_project = context.own if root == context.root else project_detection.detect(root, home=context.home)
     return "" if root_project == context.project else f"{root_project}:"

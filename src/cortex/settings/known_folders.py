@@ -99,7 +99,6 @@ def describe_former_names(project: str, former: Sequence[str]) -> str | None:
 
 
 def record_path(settings: Settings) -> Path:
-    """Return the path of the file that lists the known folders."""
     if settings.url is not None:
         return settings.home / "remote.folders"
     return settings.db.with_name(f"{settings.db.name}.folders")

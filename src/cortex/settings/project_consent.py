@@ -114,7 +114,6 @@ def _read_change_time(file: Path) -> str:
 
 
 def _query(settings: Settings, sql: str, *values: str) -> bool:
-    """Check whether a query about the configured project returns a row."""
     if not settings.db.is_file():
         return False
     from cortex.db.connect import connect  # most commands get here without needing SQLite

@@ -49,7 +49,6 @@ class Checkout(Struct, frozen=True):
         return _name_after_folder(self.root)
 
     def cloned_from(self) -> str | None:
-        """Return the URL that the repository was cloned from, if git's log of HEAD still has it."""
         try:
             log = files.read_start(self.git_dir / "logs" / "HEAD", GIT_POINTER_BYTES_MAX) if self.git_dir else b""
         except OSError:
@@ -59,7 +58,6 @@ class Checkout(Struct, frozen=True):
 
 
 def user_home(environ: Mapping[str, str] = ENVIRON) -> Path | None:
-    """Return the user's home folder, or None if the system has none, as in some containers."""
     value = environ.get("USERPROFILE" if os.name == "nt" else "HOME", "")
     if value and Path(value).is_absolute():
         return Path(value)
@@ -163,7 +161,6 @@ def repository_root(folder: Path, *, home: Path) -> Path | None:
 
 
 def worktrees(root: Path) -> list[Path]:
-    """Return the other worktrees of the repository at `root`."""
     _, common = _find_repository(root, root.parent)
     if common is None:
         return []
@@ -288,7 +285,6 @@ def _find_common_dir(git_dir: Path) -> Path:
 
 
 def _follow_pointer(file: Path, prefix: str) -> Path | None:
-    """Return the folder that a one-line git file points to, or None if it does not exist."""
     line = (_read_text(file, GIT_POINTER_BYTES_MAX) or "").strip()
     target = line.removeprefix(prefix).strip()
     if not target or not line.startswith(prefix):
@@ -326,7 +322,6 @@ def _parse_remote_header(header: re.Match[str]) -> str | None:
 
 
 def _parse_value(raw: str) -> str:
-    """Return the value of a git config line without its quotes, escapes and comment."""
     pieces: list[str] = []
     for quoted, escaped, comment, bare in _VALUE_PIECE().findall(raw):
         if comment:
@@ -336,7 +331,6 @@ def _parse_value(raw: str) -> str:
 
 
 def _read_text(file: Path, max_bytes: int) -> str | None:
-    """Return a small file's text, or None if it is unreadable or too large."""
     if not _is_file(file):  # a pipe or a device would block
         return None
     try:

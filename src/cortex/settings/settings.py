@@ -114,7 +114,6 @@ def _check_consent(settings: Settings, folder: Path, named_by: tuple[Path, Path]
 
 
 def default_project(settings: Settings, cwd: Path | None) -> str:
-    """Return the project for a caller that names none."""
     return settings.project or project_detection.detect(
         cwd or current_folder(), home=project_detection.user_home() or Path("/")
     )
@@ -162,7 +161,6 @@ def _get_default_home(user_home: Path | None) -> Path:
 
 
 def _find_cache_folder(environ: Mapping[str, str], user_home: Path | None) -> Path | None:
-    """Return the system's cache folder for this user, or None without a home folder."""
     value = environ.get("LOCALAPPDATA" if os.name == "nt" else "XDG_CACHE_HOME", "")
     if value and Path(value).is_absolute():
         return Path(value)

@@ -146,12 +146,10 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def mirror_folder(self) -> Path:
-        """The folder next to the database that holds the files of its SurrealDB mirror."""
         return self.db.with_name(self.db.name + ".mirror")
 
     @property
     def code_folder(self) -> Path:
-        """The folder next to the database that holds the files of code memory."""
         return self.db.with_name("code")
 
     @property
@@ -161,7 +159,6 @@ class Settings(Struct, frozen=True, kw_only=True):
 
     @property
     def is_private_file(self) -> bool:
-        """True if `db` is itself the private database of another database."""
         return self.db.suffix == ".private"
 
     def for_private_file(self) -> "Settings":

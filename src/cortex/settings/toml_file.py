@@ -12,7 +12,6 @@ _SHOWN_CHARS = 60
 
 
 def read(file: Path, max_bytes: int) -> str:
-    """Return a settings file's text, or "" if it is missing."""
     try:
         mode = file.stat().st_mode
         if not stat.S_ISREG(mode):  # a pipe or a device would block

@@ -189,7 +189,6 @@ def _read_witnesses(raw: RawSetting) -> Value:
 
 
 def _read_witness(raw: RawSetting, name: object) -> str | None:
-    """Return a witness with its path made absolute, or None if it is invalid."""
     matched = _WITNESS_FILE().fullmatch(name) if isinstance(name, str) else None
     if matched is not None:
         path = _read_path(structs.replace(raw, value=matched[2]))

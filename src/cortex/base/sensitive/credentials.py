@@ -214,7 +214,6 @@ def _is_page_token(name: re.Match[str], value: str) -> bool:
 
 
 def _extract_value(assignment: re.Match[str]) -> str:
-    """Return the value without trailing punctuation or markup."""
     value = assignment["value"]
     return (value if assignment["quote"] is not None else _END().split(value, maxsplit=1)[0]).rstrip(".:!?")
 

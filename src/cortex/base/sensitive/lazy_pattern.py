@@ -6,5 +6,4 @@ from collections.abc import Callable
 
 
 def compile_lazily(pattern: str, flags: int = 0) -> Callable[[], re.Pattern[str]]:
-    """Return a function that compiles the pattern once and returns it."""
     return functools.cache(lambda: re.compile(pattern, flags))

@@ -12,7 +12,6 @@ class Match(NamedTuple):
 
 
 def without_overlaps(matches: list[Match]) -> tuple[Match, ...]:
-    """Sort the matches, and drop each one that overlaps an earlier one."""
     disjoint: list[Match] = []
     for match in sorted(matches, key=lambda match: (match.start, -match.end)):
         if not disjoint or match.start >= disjoint[-1].end:

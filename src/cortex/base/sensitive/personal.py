@@ -25,7 +25,6 @@ _LONG_NUMBER = re.compile(r"[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,
 
 
 def find(text: str) -> tuple[Match, ...]:
-    """Return the personal data in a text, in order."""
     matches: list[Match] = []
     if "@" in text:
         matches += [

@@ -57,7 +57,6 @@ _WEAK_PASSWORD = compile_lazily(
 
 
 def is_technical_name(value: str) -> bool:
-    """Check whether a word in a sentence names an algorithm, a product, a path or similar."""
     return _TECHNICAL_NAME().fullmatch(value) is not None or _LOCATION().search(value) is not None
 
 
@@ -67,12 +66,10 @@ def is_identifier(value: str) -> bool:
 
 
 def is_code(value: str) -> bool:
-    """Check whether an unquoted value is an expression."""
     return _CODE().match(value) is not None
 
 
 def is_variable(value: str) -> bool:
-    """Check whether a value is the name of an environment variable."""
     return _VARIABLE().fullmatch(value) is not None
 
 

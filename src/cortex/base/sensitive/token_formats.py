@@ -72,5 +72,4 @@ def pattern() -> re.Pattern[str]:
 
 
 def kind_of(text: str, start: int) -> str:
-    """Return the kind of the token that the combined pattern matched at `start`."""
     return next(kind for kind, form in _FORMS if re.compile(rf"(?:{form})(?![\w-])", re.ASCII).match(text, start))

@@ -21,7 +21,6 @@ _CLOCK_SECONDS_FACTOR = 6
 
 
 def write_frame(pipe: IO[bytes], message: bytes) -> None:
-    """Send one message: its length, then its bytes."""
     pipe.write(len(message).to_bytes(_LENGTH_BYTES))
     pipe.write(message)
     pipe.flush()
@@ -42,7 +41,6 @@ def open_response_pipe() -> IO[bytes]:
 
 
 def limit_memory(bytes_max: int) -> None:
-    """Make allocations beyond `bytes_max` fail, if the system supports it."""
     if sys.platform != "win32":
         with suppress(ValueError, OSError):  # a lower limit is already set, or the system has none
             resource.setrlimit(resource.RLIMIT_CORE, (0, 0))

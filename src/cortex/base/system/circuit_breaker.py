@@ -56,7 +56,6 @@ class Breaker:
 
     @property
     def left_ms(self) -> int:
-        """The remaining time for which the breaker stays open."""
         return max(0, int(1000 * (self._open_until - self._clock()))) if self.state == "open" else 0
 
     def allows(self) -> bool:

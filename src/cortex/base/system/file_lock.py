@@ -39,7 +39,6 @@ def locked(handle: int, name: object, *, seconds: float | None = None) -> Iterat
 
 @contextmanager
 def try_lock(handle: int) -> Iterator[bool]:
-    """Try to lock an open file without waiting, and yield whether that succeeded."""
     is_acquired = _try_acquire(handle)
     try:
         yield is_acquired

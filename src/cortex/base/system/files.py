@@ -42,7 +42,6 @@ def is_url(location: str) -> bool:
 
 
 def names_folder(location: str) -> bool:
-    """Check whether a location ends with a slash or is an existing folder."""
     return location.endswith(("/", os.sep)) or os.path.isdir(location)  # noqa: PTH112 - Path.is_dir may raise
 
 
@@ -110,7 +109,6 @@ def new_folder(target: Path) -> Iterator[Path]:
 
 
 def write_whole(target: Path, content: bytes) -> None:
-    """Write `content` to the new file `target`."""
     with new_file(target) as file:
         file.write(content)
 

@@ -24,7 +24,6 @@ class FolderIdentity(NamedTuple):
 
 
 def identify_folder(folder: Path) -> FolderIdentity | None:
-    """Return the identity of a folder, or None if it is inaccessible."""
     try:
         status = folder.stat()
     except (OSError, ValueError):

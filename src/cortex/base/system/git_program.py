@@ -22,7 +22,6 @@ def find_git() -> str | None:
 
 
 def read_neutral_environment() -> dict[str, str]:
-    """Return the environment without git's repository-specific variables."""
     return {
         name: value for name, value in ENVIRON.items() if not name.startswith("GIT_") or name in _INHERITED_VARIABLES
     }

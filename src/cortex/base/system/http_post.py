@@ -46,7 +46,6 @@ class HttpReply(Struct, frozen=True):
     retry_after_seconds: float | None = None
 
     def said(self) -> str:
-        """Return the start of the body, escaped for display."""
         text = self.body[: 4 * limits.WITNESS_SAID_CHARS].decode(errors="replace")
         return ascii(" ".join(text.split())[: limits.WITNESS_SAID_CHARS])
 
@@ -138,7 +137,6 @@ class _AbortableHandler(urllib.request.AbstractHTTPHandler):
         )
 
     def abort(self) -> None:
-        """End the connection, which interrupts any read or write."""
         with self._lock:
             self._is_aborted = True
             if self._socket is not None:
@@ -210,7 +208,6 @@ def _parse_date(value: str) -> float | None:
 
 
 def _read_body(response: http.client.HTTPResponse, max_bytes: int, deadline: float) -> bytes | None:
-    """Return the body, or None if it exceeds `max_bytes`."""
     parts: list[bytes] = []
     size = 0
     while part := response.read1(_PART_BYTES):

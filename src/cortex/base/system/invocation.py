@@ -40,7 +40,6 @@ class Invocation:
 
     @property
     def parent_pid(self) -> int:
-        """The id of the process that started the command."""
         return os.getppid()
 
     @property
@@ -52,12 +51,10 @@ class Invocation:
         return Path.cwd()  # noqa: TID251
 
     def get_stream(self, name: StreamName) -> TextIO | None:
-        """Return a standard stream, or None if it is closed."""
         stream: TextIO | None = getattr(sys, name)
         return stream
 
     def measure_width(self) -> int:
-        """Return the terminal's width in columns."""
         import shutil  # slow to import, and hooks have no terminal
 
         return shutil.get_terminal_size().columns
@@ -107,12 +104,10 @@ def locate_folder() -> Path:
 
 
 def make_absolute(path: Path) -> Path:
-    """Resolve a relative path against the command's working directory."""
     return path if path.is_absolute() else current_folder() / path
 
 
 def get_stream(name: StreamName) -> TextIO | None:
-    """Return a standard stream of the command, or None if it is closed."""
     return CURRENT.get().get_stream(name)
 
 

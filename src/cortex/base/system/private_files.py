@@ -62,7 +62,6 @@ def make(path: Path, text: str) -> None:
 
 
 def replace(path: Path, text: str) -> None:
-    """Atomically replace the file `path` (mode 0600)."""
     try:
         files.replace_whole(path, text.encode("ascii"))
     except OSError as error:
@@ -130,7 +129,6 @@ def open_private(path: Path, flags: int, absent_hint: str) -> int:
 
 
 def next_of(path: Path) -> Path:
-    """Return the path of the pending key that will replace `path`."""
     return path.with_name(f"{path.name}.next")
 
 
@@ -148,7 +146,6 @@ def take_next(path: Path, *, keep_old: bool) -> None:
 
 
 def kept_of(path: Path) -> list[Path]:
-    """Return the old keys that rotations saved next to `path`, newest first."""
     numbered = (path.with_name(f"{path.name}.{number}") for number in range(OLD_KEYS_MAX, 0, -1))
     return [old_key for old_key in numbered if files.stat_or_none(old_key) is not None]
 

@@ -38,7 +38,6 @@ def can_identify_browser() -> bool:
 
 
 def is_wsl() -> bool:
-    """Check whether this is the Windows Subsystem for Linux."""
     return "microsoft" in platform.release().lower()
 
 

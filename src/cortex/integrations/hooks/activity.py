@@ -43,7 +43,6 @@ def record_reply(
 
 
 def record_capture(config: Settings, host: str, session: str, project: str, fact_ids: Iterable[str]) -> None:
-    """Record the facts that a hook has saved for a session."""
     if changed := tuple(map(FactRef, fact_ids)):
         capture = RecordedEvent(
             at=times.now(),
@@ -58,7 +57,6 @@ def record_capture(config: Settings, host: str, session: str, project: str, fact
 
 
 def _name_agent(config: Settings, host: str) -> str:
-    """Return the agent name that `install` gives to the client's MCP server."""
     return (config.agent if config.url is not None else None) or clients.agent_name(host)
 
 

@@ -9,7 +9,6 @@ from cortex.base.system.python_command import build_python_command
 
 
 def save(home: Path) -> None:
-    """Start the process that saves the queued entries."""
     start_command(home, "hook", "--waiting", "--unless-busy")
 
 
@@ -28,7 +27,6 @@ def start_command(folder: Path, *arguments: str, output: Path | None = None) -> 
 
 
 def launch_command(folder: str, arguments: tuple[str, ...], environ: Mapping[str, str], output: str) -> None:
-    """Start a process for `start_command` as a child of this one."""
     from cortex.base.system.child_process import start_process  # most hooks start no process
 
     with Path(output).open("wb") as file:

@@ -68,7 +68,6 @@ class HookQuestions:
         return answer.lines if answer else []
 
     def check_anchors(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
-        """Return the anchor states of the records, or {} if they are not known in time."""
         answer = self._try_asking(CheckAnchors(records=records)) if records else None
         return answer.by_record if answer else {}
 

@@ -53,7 +53,6 @@ def run(words: list[str]) -> NoReturn:
 
 
 def answer(words: list[str]) -> int:
-    """Like `run`, but return the exit code."""
     current, (arguments, flags) = invocation.CURRENT.get(), split_options(words)
     if home := flags.get("home"):
         current.environ["CORTEX_HOME"] = home  # applies to this hook and to the process that saves
@@ -70,7 +69,6 @@ def answer(words: list[str]) -> int:
 
 
 def _admit(flags: dict[str, str], *, is_shell: bool) -> None:
-    """Accept a hook in the resident process, or raise RunLocally."""
     # The temporary folder must never become a workspace. Python caches its path per process, so the client's must
     # match.
     if is_shell and invocation.ENVIRON.get("TMPDIR") != os.environ.get("TMPDIR"):
@@ -163,7 +161,6 @@ def _save_waiting(*, patient: bool) -> None:
 
 
 def _answer(words: list[str]) -> list[str]:
-    """Handle an event, and return the reply to print, if any."""
     deadline = time.monotonic() + CODE_SECONDS
     arguments, flags = split_options(words)
     event = _read_event(arguments, _standard_input)._replace(keeps=NO_KEEP not in words)

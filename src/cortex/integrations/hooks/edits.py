@@ -21,14 +21,13 @@ _SHELL_WORDS_MAX = 100
 
 
 class ToolEdit(NamedTuple):
-    """A tool's working directory and the absolute paths that it names. A shell command names none, and may change any."""
+    """A tool's working directory and the absolute paths that it names. A shell command names no paths."""
 
     folder: Path
     paths: list[Path]
 
 
 def read_edit(event: Event) -> ToolEdit | None:
-    """Return the edit that an event reports, or None if the tool changes no files."""
     arguments = _read_arguments(event.tool_input)
     folder = event.folder / text_of(arguments, "workdir", "cwd", "working_directory", "dir_path")
     if _SHELL_TOOL.search(event.tool):

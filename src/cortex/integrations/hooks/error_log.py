@@ -32,7 +32,6 @@ def write_line(home: Path, message: str) -> None:
 
 
 def read_lines(home: Path) -> list[str]:
-    """Return the logged lines, oldest first."""
     try:
         return log_path(home).read_text(encoding="utf-8", errors="replace").splitlines()
     except OSError:

@@ -62,7 +62,6 @@ class Event(NamedTuple):
 
 
 def action_for(event: str) -> HookAction | None:
-    """Return the action for an event, or None for an unknown event."""
     return _ACTIONS.get(event.lower())
 
 
@@ -123,5 +122,4 @@ def _find_folder(payload: Mapping[str, Any], environ: Mapping[str, str]) -> Path
 
 
 def text_of(payload: Mapping[str, Any], *names: str) -> str:
-    """Return the first of the named fields that is a non-empty string, or ""."""
     return next((value for name in names if isinstance(value := payload.get(name), str) and value), "")

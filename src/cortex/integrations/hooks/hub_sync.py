@@ -11,7 +11,6 @@ from cortex.settings import Settings, load
 
 
 def start_for_event(flags: dict[str, str], folder: Path, *, always: bool) -> None:
-    """Like `start_sync`, for the settings that a hook's flags and folder select."""
     with suppress(CortexError):  # invalid settings are reported by the hooks that read or save
         start_sync(load(flags=flags, cwd=folder), always=always)
 

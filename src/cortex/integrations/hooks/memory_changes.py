@@ -46,7 +46,7 @@ class NoteChange(Struct, frozen=True):
 
 
 class FolderChanges(Struct):
-    """The result of a comparison. `deleted` are facts whose notes are gone, and `unread` says why paths were skipped."""
+    """The differences. `deleted` are facts whose notes are gone, and `unread` says why paths were skipped."""
 
     changed: list[NoteChange] = []
     deleted: list[tuple[Fact, NoteOrigin]] = []

@@ -52,7 +52,6 @@ def queue_changes(event: Event, flags: dict[str, str], *, always: bool) -> Queue
 
 
 def find_folders(folder: Path, client: str) -> list[MemoryFolder]:
-    """Return the existing memory folders for a session of `client` in `folder`."""
     home = project_detection.user_home()
     if home is None:
         return []
@@ -140,7 +139,6 @@ def list_folder(folder: Path) -> MemoryListing:
 
 
 def compute_stamp(memory_folders: list[MemoryFolder]) -> int:
-    """Return a checksum that changes if any file in the folders changes."""
     return zlib.crc32(ascii([list_folder(Path(folder.path)) for folder in memory_folders]).encode())
 
 
@@ -153,7 +151,6 @@ def is_saved(config: Settings, root: Path, stamp: int) -> bool:
 
 
 def mark_saved(config: Settings, root: Path, stamp: int) -> None:
-    """Record the stamp that `is_saved` checks."""
     folders.make_folder(config.home, "followed")
     files.replace_whole(_locate_stamp(config, root), _format_stamp(config, stamp))
 

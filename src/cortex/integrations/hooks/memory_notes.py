@@ -37,7 +37,7 @@ _PATH = re.compile(r"(?:^|(?<=[\s`\"'(]))(?:~|[A-Za-z]:)?[/\\][^\s`\"',;)*]*")
 
 
 class MemoryNote(Struct, frozen=True):
-    """A note and the id of its fact. `folders` are the projects that a Codex note is about, or None if it names none."""
+    """A note and the id of its fact. `folders` are a Codex note's projects, or None if it names none."""
 
     id: str
     text: str
@@ -46,7 +46,6 @@ class MemoryNote(Struct, frozen=True):
 
 
 def name_whole_file(path: Path) -> str:
-    """Return the fact id for a file that holds a single note."""
     return ids.uuid8(f"memory\n{str(path)!a}")
 
 

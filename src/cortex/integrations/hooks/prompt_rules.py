@@ -88,7 +88,6 @@ def _may_store(config: Settings, rule: str, prompt: str, private: PrivateWords) 
 
 
 def _classify(config: Settings, text: str, project: str) -> tuple[str, str]:
-    """Return the fact type and the project for a rule."""
     from cortex.memory.personal_preferences import is_about_person  # few prompts state a rule
 
     if config.project is None and is_about_person(rules.strip_opener(text)):

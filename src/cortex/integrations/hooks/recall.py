@@ -219,7 +219,6 @@ def _select(config: Settings, event: Event, query: HookQuery) -> HookFacts:
 
 
 def _ask_memory(config: Settings, query: HookQuery, without_tag: str | None = None) -> HookFacts:
-    """Select from the shared facts, and from the private database if there is one."""
     with closing(HookFiles(config, without_tag)) as files:
         if not files.has_private():
             if config.url is None and stat_or_none(config.db) is None:

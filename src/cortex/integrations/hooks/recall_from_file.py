@@ -152,13 +152,11 @@ class HookFiles:
 
 
 def keeps_user(settings: Settings) -> bool:
-    """Like `HookFiles.keeps_user`, with its own connection."""
     with closing(HookFiles(settings)) as files:
         return files.keeps_user()
 
 
 def select_facts(settings: Settings, query: HookQuery, *, hides_user: bool = False) -> HookFacts:
-    """Like `HookFiles.select_facts` for the shared database, with its own connection."""
     with closing(HookFiles(settings)) as files:
         return files.select_facts(query, hides_user=hides_user)
 

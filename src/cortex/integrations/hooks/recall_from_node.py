@@ -52,7 +52,6 @@ class _ReviewCount(msgspec.Struct):
 
 
 def count_review(settings: Settings, project: str) -> int:
-    """Fetch the number of items in the review queue from the configured server."""
     return msgspec.json.decode(_post(settings, None, project, "review", _ReviewQuery()), type=_ReviewCount).waiting
 
 

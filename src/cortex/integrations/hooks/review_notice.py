@@ -26,7 +26,6 @@ RECOUNT_SECONDS = 3_600
 
 
 def describe_queue(event: Event, flags: dict[str, str]) -> str | None:
-    """Return the line if enough items are waiting and it was not shown this week."""
     try:
         config = settings.load(flags=flags, cwd=event.folder)
     except Forbidden:  # the briefing has already explained this

@@ -235,7 +235,6 @@ async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]
 
 
 async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
-    """Return the settings with an agent name that the server accepts for their API key."""
     try:
         async with Client(config, folder) as node:
             await node.call(ListProjects())

@@ -111,13 +111,11 @@ def _write(home: Path, name: str, entry: QueueEntry) -> None:
 
 
 def count_stuck_rules(home: Path) -> int:
-    """Count the rules that have been queued for longer than saving takes."""
     stamps = (files.stat_or_none(path) for path in _locate_queue(home).glob(f"{_RULE}*"))
     return sum(stamp is not None and time.time() - stamp.st_mtime > RULE_STUCK_SECONDS for stamp in stamps)
 
 
 def start_saving(home: Path) -> None:
-    """Start the process that saves what is queued."""
     from cortex.integrations.hooks.background import save  # not needed after most turns, and slow to import
 
     save(home)
@@ -178,7 +176,6 @@ def settle_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
 
 
 def queued_paths(home: Path) -> set[Path]:
-    """Return the paths of the queued entries, including those that are being saved."""
     folder = _locate_queue(home)
     return {*folder.glob("*.json"), *(path.with_suffix(".json") for path in folder.glob(f"*{_TAKEN}"))}
 

@@ -48,7 +48,6 @@ def describe_episode(
 
 
 def uses_code_memory(settings: Settings) -> bool:
-    """Check whether code memory is enabled and has been used."""
     return settings.code_enabled != "off" and settings.code_folder.is_dir()
 
 

@@ -92,12 +92,10 @@ class _Screen:
         return text
 
     def read_answer(self, answer: str) -> str:
-        """Return the prose of an answer that may be stored."""
         prose = extract_prose(remove_sensitive(self.remove_secrets(answer)))
         return remove_sentences(self.rules.remove_echoes(self.private.leave_out(prose)), self._forgotten)
 
     def list_commits(self, log: SessionLog) -> list[str]:
-        """Return the commits that may be stored, each with its hash if that is known."""
         commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
         return [
             _shorten(f"{digest} {self.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
@@ -201,13 +199,11 @@ def _choose_prompts(prompts: list[str]) -> list[str]:
 
 
 def _format_list(name: str, last: list[str], count: int) -> Iterable[str]:
-    """Yield one line with the `last` of `count` entries and the number of the others."""
     if last:
         yield f"{name}: {', '.join(last)}{f' and {count - len(last)} more' * (count > len(last))}"
 
 
 def _make_relative(path: str, folder: Path) -> str:
-    """Return a path relative to the session's folder, or unchanged if it is outside."""
     try:
         return Path(path).relative_to(folder).as_posix()
     except ValueError:
@@ -215,7 +211,6 @@ def _make_relative(path: str, folder: Path) -> str:
 
 
 def remove_sensitive(text: str) -> str:
-    """Remove credentials and personal data, which the user never asked to store."""
     text = redact(text, credentials.find(text))
     return redact(text, personal.find(text))
 

@@ -90,7 +90,6 @@ def add_told(state: Session, checksums: list[int]) -> bool:
 
 
 def reset_context(state: Session, transcript: str) -> None:
-    """Record that the model has lost its context, as in a compaction."""
     state.told, state.context_start = [], 0
     if transcript:
         with suppress(OSError):  # a new session has no transcript yet
@@ -110,7 +109,6 @@ def name_code_session(session: str, subagent: str) -> str:
 
 
 def forget_old(home: Path) -> None:
-    """Delete the state files of all but the most recent sessions."""
     with suppress(OSError):  # another hook is deleting them, or the folder is read-only
         paths = list(folders.make_folder(home, "sessions").iterdir())
         if len(paths) > HOOK_SESSIONS_MAX:

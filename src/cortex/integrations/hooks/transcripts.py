@@ -119,7 +119,6 @@ class SessionLog:
         self._timestamp = timestamp or self._timestamp
 
     def read_time(self) -> str | None:
-        """Return the time of the last line that had one, but never a future time."""
         try:
             return min(times.canonical(self._timestamp), times.now())
         except Invalid:
@@ -163,7 +162,6 @@ class SessionLog:
             self.turns[-1].committed = True
 
     def returned(self, call: str, content: object) -> None:
-        """Record the commits and test results in a call's output, searching nested values."""
         if isinstance(content, str):
             if (command := self.committing.get(call)) and (commits := _find_commits(command, content)):
                 self.commits |= commits
@@ -176,7 +174,6 @@ class SessionLog:
 
 
 def _find_commits(command: str, output: str) -> dict[str, str]:
-    """Return the subjects of a command's commits, by hash."""
     reported = _COMMIT.findall(output)
     messages = _list_possible_messages(command)
     written = {digest: message for digest, message in reported if message.replace("\\", "").strip() in messages}

@@ -23,14 +23,12 @@ UNSAVED_NOTES_MAX = 30
 
 
 def read_changes(config: Settings, queued: QueuedFolders, client: str) -> FolderChanges:
-    """Compare the other clients' folders with the private database."""
     others = [folder for folder in queued.folders if folder.client != client]
     with closing(HookFiles(config)) as files, files.read_private() as tx:
         return compare_folders(tx, others, Path(queued.root), deadline=time.monotonic() + UNSAVED_SECONDS)
 
 
 def apply_changes(found: HookFacts, changes: FolderChanges, project: str) -> HookFacts:
-    """Return the facts of a briefing as they will be once the changes are saved."""
     notes = [_make_fact(change, project) for change in changes.changed[:UNSAVED_NOTES_MAX]]
     outdated = {*(change.note.id for change in changes.changed), *(fact.id for fact, _ in changes.deleted)}
     current = [fact for fact in found.facts if fact.id not in outdated]

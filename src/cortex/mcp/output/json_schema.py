@@ -45,7 +45,6 @@ def for_hosts(schema: Schema) -> Schema:
 
 
 def shorten(schema: Schema, descriptions: Mapping[str, str]) -> Schema:
-    """Keep only the properties in `descriptions`, and use those descriptions."""
     assert descriptions.keys() >= set(schema["required"]), "every required property is listed"
     properties = {
         name: _keep_essentials(schema["properties"][name]) | ({"description": description} if description else {})
@@ -62,7 +61,6 @@ def _keep_essentials(schema: Schema) -> Schema:
 
 
 def of_response(response: type[Struct]) -> Schema:
-    """Return a tool's output schema, which matches the data from `to_plain`."""
     return _build_root_schema(response)
 
 

@@ -27,7 +27,6 @@ class ResultCache:
         return form.encode() + msgspec.json.encode(response, enc_hook=encode_custom)
 
     def get(self, key: bytes, second: str) -> dict[str, Any] | None:
-        """Return the result for this key if it was cached in this second."""
         return self._results.get(key) if second == self._second else None
 
     def put(self, key: bytes, second: str, result: dict[str, Any]) -> None:

@@ -8,7 +8,6 @@ _CHARS_MAX = 400
 
 
 def format_response(response: object) -> list[str]:
-    """Return the lines for a review response, or [] for any other response."""
     if isinstance(response, ReviewOutcome):
         return [f"{label(one.item)}{' failed' if one.error else ''}: {one.summary}" for one in response.outcomes]
     return _format_queue(response) if isinstance(response, ReviewQueue) else []

@@ -122,7 +122,6 @@ def _format_replaced(fact: WrittenFact) -> list[str]:
 
 
 def _format_chain(view: FactView | FactHistory, fact: Fact) -> list[str]:
-    """Format the facts that replaced this one, and those that it replaced."""
     is_missing = read_link(fact) is not None and not view.replaced_by
     lines = ["Replaced by a fact that is private, forgotten or in a project you cannot access."] if is_missing else []
     for heading, chain in (("Replaced by:", view.replaced_by), ("Replaces:", view.replaced)):
@@ -192,7 +191,6 @@ def _format_ledger_entry(fact: FactView) -> list[str]:
 
 
 def _format_votes(fact: FactView, now: datetime) -> list[str]:
-    """Format a fact's verdict and votes, or nothing if it has no votes and no resolution."""
     if not fact.votes and fact.resolution is None:
         return []
     from cortex.mcp.output import votes  # most servers never show any
@@ -218,7 +216,6 @@ def _format_key_notes(fact: Fact) -> list[str]:
 
 
 def format_similar(similar_to: list[str], contradicts: list[str]) -> list[str]:
-    """Format the similar and contradicting facts, for display below a fact's line."""
     lines = [f"  similar to: {', '.join(similar_to)}"] if similar_to else []
     if contradicts:
         lines.append(f"  contradicts, under the same key: {', '.join(contradicts)}")
@@ -237,7 +234,6 @@ def _format_history(revisions: list[Fact], slot: list[SlotValue], now: datetime)
 
 
 def _format_fields(value: Struct, now: datetime, indent: str) -> list[str]:
-    """Format any response, field by field."""
     lines: list[str] = []
     for field in msgspec.structs.fields(value):
         part = getattr(value, field.name)

@@ -89,7 +89,6 @@ def _abridge(value: Any, chars: int) -> Any:
 
 
 def _take_first(values: list[Any], chars: int) -> list[Any]:
-    """Return the leading values that total about `chars` characters."""
     first: list[Any] = []
     for value in values:
         chars -= len(str(value)) + 4
@@ -100,7 +99,6 @@ def _take_first(values: list[Any], chars: int) -> list[Any]:
 
 
 def _shorten_list(response: Struct, name: str, fits: Callable[[Struct], bool]) -> Struct:
-    """Keep as many items of the list `name` as fit."""
     items = getattr(response, name)
     low, high = 0, len(items)
     while low < high:

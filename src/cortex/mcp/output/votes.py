@@ -22,7 +22,6 @@ from cortex.ops.votes.tally import Tally
 
 
 def format_response(response: object, now: datetime) -> list[str]:
-    """Return the lines for a response about votes or agents, or [] for any other response."""
     match response:
         case CountedVote():
             return format_vote(response)
@@ -40,9 +39,8 @@ def format_response(response: object, now: datetime) -> list[str]:
             return []
 
 
-def format_vote(counted_vote: CountedVote) -> list[str]:
-    """Format a vote, the fact's resulting verdict, and any notes."""
-    return [_format_counted(counted_vote), *format_verdict(counted_vote), *_format_notes(counted_vote.notes)]
+def format_vote(vote: CountedVote) -> list[str]:
+    return [_format_counted(vote), *format_verdict(vote), *_format_notes(vote.notes)]
 
 
 def format_batch(batch: CountedVotes) -> list[str]:
@@ -53,18 +51,17 @@ def format_batch(batch: CountedVotes) -> list[str]:
     ]
 
 
-def _format_counted(counted_vote: CountedVote) -> str:
-    before = "Already counted: " if counted_vote.repeated else ""
-    action = lines.describe_vote(counted_vote.vote)
-    if counted_vote.queued:
-        return f"Queued: {label(counted_vote.agent)} {action} on {short(counted_vote.fact)} r{counted_vote.revision}, vote_id {counted_vote.vote_id}"
-    where = f"on {short(counted_vote.fact)} r{counted_vote.revision}, entry {counted_vote.entry}, vote_id {counted_vote.vote_id}"
-    who = f"{label(counted_vote.agent)} ({counted_vote.level}{lines.describe_custody(counted_vote.custody)})"
-    return f"{before}{who} {action} {where}: {lines.describe_weight(counted_vote)}"
+def _format_counted(vote: CountedVote) -> str:
+    before = "Already counted: " if vote.repeated else ""
+    action = lines.describe_vote(vote.vote)
+    if vote.queued:
+        return f"Queued: {label(vote.agent)} {action} on {short(vote.fact)} r{vote.revision}, vote_id {vote.vote_id}"
+    where = f"on {short(vote.fact)} r{vote.revision}, entry {vote.entry}, vote_id {vote.vote_id}"
+    who = f"{label(vote.agent)} ({vote.level}{lines.describe_custody(vote.custody)})"
+    return f"{before}{who} {action} {where}: {lines.describe_weight(vote)}"
 
 
 def format_verdict(tally: Tally) -> list[str]:
-    """Format a fact's verdict and any conditions that are still missing."""
     heading = f"Fact {short(tally.fact)} r{tally.revision}: {lines.describe_verdict(tally)}"
     return [heading, *list_pending(tally.missing, tally.due)]
 
@@ -78,7 +75,6 @@ def _capitalize(line: str) -> str:
 
 
 def format_votes(fact_votes: FactVotes, now: datetime) -> list[str]:
-    """Format a fact's verdict, its resolution and each vote."""
     omissions = (
         _capitalize(line.strip()) for line in lines.list_omissions(fact_votes, "call again with a larger limit")
     )
@@ -97,11 +93,11 @@ def cast(shown_votes: Iterable[ShownVote], now: datetime) -> list[str]:
     return [_format_shown_vote(each, now) for each in shown_votes]
 
 
-def _format_shown_vote(shown_vote: ShownVote, now: datetime) -> str:
-    why = "" if shown_vote.reason is None else f": {quote(shown_vote.reason)}"
-    who = f"{label(shown_vote.agent)} ({shown_vote.level}{lines.describe_custody(shown_vote.custody)})"
-    action = "withdrew" if shown_vote.vote == 0 else f"{shown_vote.vote:+d}"
-    return f"- {action} by {who}, {lines.describe_weight(shown_vote)} (entry {shown_vote.entry}, {age(shown_vote.at, now)}){why}"
+def _format_shown_vote(vote: ShownVote, now: datetime) -> str:
+    why = "" if vote.reason is None else f": {quote(vote.reason)}"
+    who = f"{label(vote.agent)} ({vote.level}{lines.describe_custody(vote.custody)})"
+    action = "withdrew" if vote.vote == 0 else f"{vote.vote:+d}"
+    return f"- {action} by {who}, {lines.describe_weight(vote)} (entry {vote.entry}, {age(vote.at, now)}){why}"
 
 
 def format_agents(page: AgentList) -> list[str]:
@@ -119,7 +115,6 @@ def _format_agent(agent: AgentSummary) -> str:
 
 
 def format_history(page: VoteHistory) -> list[str]:
-    """Format one line for each entry of the votes log about a fact."""
     return _add_cursor([_format_entry(each) for each in page.entries] or ["Nobody has voted on it."], page.next)
 
 
@@ -127,7 +122,8 @@ def _format_entry(entry: VoteLogEntry) -> str:
     on = "" if entry.revision is None else f" on r{entry.revision}"
     why = "" if entry.reason is None else f": {quote(entry.reason)}"
     if entry.kind != "vote":
-        return f"- entry {entry.entry}, {entry.at}: {last_resolution.resolution_text(entry.truth)} by the admin key{on}{why}"
+        resolution = last_resolution.resolution_text(entry.truth)
+        return f"- entry {entry.entry}, {entry.at}: {resolution} by the admin key{on}{why}"
     who = f"{label(entry.agent or '')} {lines.describe_vote(entry.vote)}{on}"
     weighed = f", weight {entry.weight or 0:.3f}" if entry.vote else ""
     return f"- entry {entry.entry}, {entry.at}: {who}{weighed}{lines.describe_custody(entry.custody)}{why}"

@@ -62,7 +62,6 @@ class IncomingMessage:
         return self._open_session()
 
     def leave(self) -> None:
-        """Close the session that this message started, if any."""
         if "session" in vars(self):
             self.session.close()
 
@@ -72,7 +71,6 @@ class IncomingMessage:
 
 
 def incoming_of(calling: Calling) -> IncomingMessage:
-    """Return the incoming message that an SDK handler was called for."""
     request: Any = calling.request
     incoming: IncomingMessage = request if isinstance(request, IncomingMessage) else request.scope[INCOMING]
     return incoming
@@ -89,9 +87,7 @@ class McpAuthenticator(Protocol):
         """Authenticate another message on the same connection. Raises CortexError if it is rejected."""
         ...
 
-    def still_valid(self, incoming: IncomingMessage) -> bool:
-        """Check whether an open connection may stay open."""
-        ...
+    def still_valid(self, incoming: IncomingMessage) -> bool: ...
 
 
 class ApiKeyAuthenticator:
@@ -171,7 +167,6 @@ def _place_caller(caller: Caller, project: str | None, unnamed: Calling | None) 
 
 
 def _apply_url_settings(settings: Settings, query: bytes) -> Settings:
-    """Apply the settings in the URL's query, as in `/mcp?tools=trust`."""
     if not query:
         return settings
     overrides: dict[str, Any] = {}
@@ -228,7 +223,6 @@ class OpenConnections:
             min(unused, key=lambda connection: connection.used_at).end()
 
     def end_all(self) -> None:
-        """Close every connection, and accept no more."""
         self._is_closed = True
         for connection in list(self._open):
             self._open[connection].end()
@@ -268,12 +262,10 @@ class OpenConnection:
 
     @property
     def is_unused(self) -> bool:
-        """True for a session that has no request in progress."""
         return self._idle_seconds is not None and not self.in_use
 
     @property
     def is_idle(self) -> bool:
-        """True if the session has been unused for longer than its idle limit."""
         return self.is_unused and time.monotonic() - self.used_at > (self._idle_seconds or 0)
 
     def __enter__(self) -> None:
@@ -285,5 +277,4 @@ class OpenConnection:
         self.used_at = time.monotonic()
 
     def leave(self) -> None:
-        """Unregister the connection."""
         self._registry.pop(self, None)

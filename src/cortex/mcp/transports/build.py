@@ -11,7 +11,6 @@ from cortex.server.authentication import Authenticator
 
 
 def build_http_app(app: App, authenticator: Authenticator) -> McpHttpApp:
-    """Build the ASGI application that serves every client with an API key."""
     small = app.context.settings.edge_mode == "on"
     return McpHttpApp(build(_get_session), ApiKeyAuthenticator(app, authenticator), small=small)
 

@@ -59,7 +59,6 @@ class McpHttpApp:
             pass
 
     async def close(self) -> None:
-        """Close every connection."""
         self._connections.end_all()
         self._closing.set()
         await self._lifespan_task

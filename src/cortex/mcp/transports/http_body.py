@@ -50,7 +50,6 @@ async def answer(send: Send, status: int, body: bytes = b"", headers: Headers = 
 
 
 async def refuse(send: Send, error: CortexError) -> None:
-    """Send an error as an HTTP response."""
     headers = [(name.encode(), value.encode()) for name, value in problems.advice_headers(error).items()]
     await answer(send, problems.status_of(error), jsonrpc.encode(jsonrpc.refusal(error)), headers)
 
@@ -68,7 +67,6 @@ class Outbox:
         self._waiting.put_nowait(message)
 
     def take_unsent(self) -> list[jsonrpc.Outgoing]:
-        """Remove and return the queued messages."""
         waiting = [self._waiting.get_nowait() for _ in range(self._waiting.qsize())]
         return [message for message in waiting if message is not None]
 
@@ -90,7 +88,6 @@ class EventStream:
         self._disconnect_watcher: asyncio.Task[None] | None = None
 
     async def begin(self, headers: Headers = ()) -> None:
-        """Send the response headers."""
         kind = (b"content-type", EVENTS.encode())
         buffering = (b"x-accel-buffering", b"no")
         await self._send(

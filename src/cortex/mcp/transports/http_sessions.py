@@ -165,7 +165,6 @@ class HttpSessions:
         *,
         streams: bool,
     ) -> None:
-        """Submit one message or batch to its session, and send the response."""
         beginning = isinstance(message, JSONRPCRequest) and message.method == "initialize"
         session, connection = (
             self._begin(incoming) if beginning and SESSION not in incoming.headers else self._find(incoming)
@@ -266,7 +265,6 @@ async def _wait_for_first_message(outbox: Outbox, *, streams: bool) -> jsonrpc.O
 
 
 def _parse_accept(headers: Mapping[str, str]) -> set[str]:
-    """Return the response types that a client accepts: JSON, event streams or both."""
     kinds = {part.partition(";")[0].strip().lower() for part in headers.get("accept", "*/*").split(",")}
     takes = {http_body.JSON: {"application/*", "*/*"}, http_body.EVENTS: {"text/*", "*/*"}}
     return {kind for kind, wider in takes.items() if kinds & {kind, *wider}}

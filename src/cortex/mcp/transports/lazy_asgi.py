@@ -28,7 +28,6 @@ class Mcp:
         await network(scope, receive, send)
 
     async def close(self) -> None:
-        """Close every connection."""
         if self._loading is not None:
             await (await self._loading).close()
 

@@ -43,7 +43,6 @@ class Channel:
         self._idle = asyncio.Event()
 
     async def run(self, server: Server[Any]) -> None:
-        """Serve until the channel is closed, in whichever protocol version the client starts with."""
         await server.run(self._receive, _OutputStream(self), server.create_initialization_options())
 
     async def run_session(self, server: Server[Any], state: Any, session_id: str) -> None:
@@ -95,13 +94,11 @@ class Channel:
             await send(batch.answers)
 
     async def drained(self) -> None:
-        """Wait until every request has been answered."""
         if self._pending:
             self._idle.clear()
             await self._idle.wait()
 
     def close(self) -> None:
-        """Close the channel for the client's messages."""
         self._send.close()
 
     async def say(self, item: SessionMessage) -> None:

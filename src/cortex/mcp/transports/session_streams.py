@@ -24,7 +24,6 @@ class CallStream:
         self.answer: asyncio.Future[jsonrpc.Outgoing] = asyncio.get_running_loop().create_future()
 
     def put(self, message: jsonrpc.Outgoing) -> None:
-        """Send a message on the connection that currently reads this stream."""
         self.outbox.put(message)
         if isinstance(message, jsonrpc.ANSWERS) and not self.answer.done():
             self.answer.set_result(message)
@@ -57,7 +56,6 @@ class ResumableCalls:
         return event_ids
 
     def find(self, event_id: str) -> tuple[CallStream, Iterator[str]] | None:
-        """Return the call that an event belongs to, and the ids for its further events."""
         return self._calls.get(event_id.strip().partition("-")[0])
 
 
@@ -74,7 +72,6 @@ class NotificationStreams:
 
     @contextmanager
     def listen(self) -> Iterator[Outbox]:
-        """Open another stream for the duration of a block."""
         if len(self._open) >= MCP_LISTENERS_MAX:
             self._open.pop(0).put(None)
         outbox, self._backlog = self._backlog, Outbox()

@@ -41,7 +41,6 @@ class Transport:
         self._client_left = False
 
     async def serve(self, server: Server[Any]) -> None:
-        """Run `server` until the client disconnects or a signal arrives."""
         self._on_signals()
         threading.Thread(target=self._read, name="cortex-mcp-in", daemon=True).start()
         async with anyio.create_task_group() as tasks:

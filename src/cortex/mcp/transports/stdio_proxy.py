@@ -83,7 +83,6 @@ class HandedOverLines:
         self._incoming = incoming
 
     def next(self) -> bytes | None:
-        """Return the next line, or None at the end."""
         return self._replay.pop(0) if self._replay else self._incoming.get()
 
     def left(self, seconds: float) -> bool:
@@ -291,7 +290,6 @@ def _is_repeatable(method: str, line: bytes) -> bool:
 
 
 def _read_tool_name(line: bytes) -> str | None:
-    """Return the tool that a call names, or None for any other message."""
     try:
         return _decode_call(line).params.name.replace(".", "_")
     except msgspec.DecodeError:

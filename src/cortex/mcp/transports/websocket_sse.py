@@ -39,7 +39,6 @@ class Conversation:
         self._channel = Channel(lambda item: send(item.message))
 
     async def run(self, server: Server[Any]) -> None:
-        """Serve until the channel is closed."""
         await self._channel.run(server)
 
     async def tell(self, message: JSONRPCMessage | MessageBatch, incoming: IncomingMessage) -> None:
@@ -51,7 +50,6 @@ class Conversation:
             await self._channel.feed(message, ServerMessageMetadata(request_context=context))
 
     async def finish_calls(self) -> None:
-        """Wait up to MCP_FINISH_SECONDS for the running calls."""
         with anyio.move_on_after(MCP_FINISH_SECONDS):
             await self._channel.drained()
 

@@ -26,7 +26,6 @@ _open_model: ModelSource = lambda _settings, folder, model: load_model(folder, m
 
 
 def embedder_name(settings: Settings) -> str | None:
-    """Return the configured embedder's name, or None if there is none."""
     return {"local": model_files.chosen_model(settings).version, "http": settings.embedder_model}.get(
         settings.embedder_kind
     )

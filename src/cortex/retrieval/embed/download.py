@@ -138,7 +138,7 @@ def _fetch(source: Source, model: LocalModel, work: Path, limit: PullDeadline, p
 def _run(source: Source, model: LocalModel, folder: Path, limit: PullDeadline, progress: Progress) -> None:
     """Run the source's command to fill `folder`. Raises Unavailable if it fails."""
     command = source.command(folder)
-    output_path = folder / "said.txt"
+    output_path = folder / "output.txt"
     # Temporary files go into the folder too, so that they are counted and removed.
     environment = {**os.environ, **_HUB_VARIABLES, **dict.fromkeys(("TMPDIR", "TEMP", "TMP"), str(folder))}
     try:
@@ -179,7 +179,6 @@ def _watch(
 
 
 def _kill(process: "subprocess.Popen[bytes]") -> None:
-    """Kill the process and its children if it is still running."""
     if process.poll() is not None:
         return
     if os.name == "posix":
@@ -191,7 +190,6 @@ def _kill(process: "subprocess.Popen[bytes]") -> None:
 
 
 def _measure_folder(folder: Path) -> int:
-    """Return the size of a folder whose files may change meanwhile."""
     total = 0
     for path, _, names in os.walk(folder):
         for name in names:

@@ -46,7 +46,6 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """The publisher's name for the model."""
         return self.repository.partition("/")[2]
 
     @property
@@ -56,12 +55,10 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 
     @property
     def files(self) -> tuple[PinnedFile, ...]:
-        """The files in its folder."""
         return self.graph, self.weights, self.tokenizer
 
     @property
     def bytes(self) -> int:
-        """The size of its folder."""
         return sum(file.bytes for file in self.files)
 
     @property
@@ -75,7 +72,6 @@ class LocalModel(Struct, frozen=True, kw_only=True):
 
     @property
     def pull_hint(self) -> str:
-        """The hint for a missing or damaged model."""
         return f"get it with `{self.pull_command}`"
 
 
@@ -139,12 +135,10 @@ def find_embedder(name: str | None) -> LocalModel | None:
 
 
 def chosen_model(settings: Settings) -> LocalModel:
-    """Return the local model that `embedder.local_model` names."""
     return MODELS[settings.embedder_local_model]
 
 
 def graph_file(model: LocalModel = ENGLISH) -> Path:
-    """Return the path of the graph file that ships with Cortex."""
     return Path(__file__).with_name(model.graph.name)
 
 
@@ -184,7 +178,6 @@ def check_file(path: Path, pinned: PinnedFile, hint: str = "") -> None:
 
 
 def state(folder: Path, model: LocalModel = ENGLISH) -> State:
-    """Hash the model's files, and return whether it is intact, missing or damaged."""
     try:
         check(folder, model)
     except NotFound:

@@ -35,7 +35,6 @@ def from_path(path: Path, model: LocalModel) -> DownloadedModel:
 
 
 def found_in(folder: Path, model: LocalModel) -> DownloadedModel:
-    """Verify the model in a folder, whether converted or as published."""
     for pinned in (model.weights, model.published):
         if files.stat_or_none(folder / pinned.name) is not None:
             return _verify_files(

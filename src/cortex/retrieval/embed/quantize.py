@@ -102,7 +102,6 @@ def convert(source: Path, target: Path, model: LocalModel = ENGLISH) -> str:
 
 
 def _fill(file: BinaryIO, tensor: Tensor, parts: Iterator[Array], digest: "hashlib._Hash") -> None:
-    """Write one tensor, which may come in several parts."""
     end = tensor.offset + tensor.bytes
     while file.tell() < end:
         part = np.ascontiguousarray(next(parts))

@@ -44,7 +44,6 @@ class SharedEmbedder:
         return np.concatenate(parts) if parts else np.empty((0, DIMENSION), "f4")
 
     def knows_words(self, text: str) -> bool:
-        """See `LocalEmbedder.knows_words`."""
         answer = self._ask("knows_words", text)
         return bool(self._load_own().knows_words(text) if answer is None else answer)
 

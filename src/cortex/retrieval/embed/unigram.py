@@ -55,7 +55,6 @@ class UnigramTokenizer:
         self._room = tokens_max - 2
 
     def encode(self, text: str) -> list[int]:
-        """Encode the start of a text, between the start and end tokens."""
         tokens: list[int] = []
         for word, _ in self._splitter.pre_tokenize_str(self._normalizer.normalize_str(text)):
             tokens += self._split_word(word[: self._room * self._piece_chars_max])

@@ -26,7 +26,6 @@ class DaemonFiles:
         self.log = folder / log_name
 
     def list_addresses(self) -> list[Path]:
-        """Return the address files of all installations."""
         return sorted(self.folder.glob(f"{channel.abbreviate(self._place)}-*.address"))
 
     @contextmanager

@@ -54,7 +54,6 @@ def receive(connection: "Channel", check: WaitCheck) -> bytes | None:
 
 
 def stop_process(connection: "Channel", check: WaitCheck) -> None:
-    """Stop the process at the other end of a connection, and wait until it has exited."""
     with closing(connection), suppress(OSError):  # the process has already exited
         connection.send_bytes(STOP_ORDER)
         receive(connection, check)

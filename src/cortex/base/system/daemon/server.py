@@ -71,7 +71,6 @@ class DaemonServer:
         """Do housekeeping, by default none. This is called twice a second while no client is connected."""
 
     def serve(self, listener: Listener) -> None:
-        """Serve connections until the process should exit."""
         threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
         while not self.stopping.wait(CHECK_SECONDS) and endpoint.is_reachable(self.files, listener):
             with self._changed:
