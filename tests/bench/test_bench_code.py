@@ -34,7 +34,7 @@ def list_published_rows() -> list[str]:
     return re.findall(r"^\| (.+?) \|", table, re.MULTILINE)
 
 
-def test_a_generated_project_repeats_parses_and_imports_its_own_files() -> None:
+def test_generated_project_is_deterministic_and_valid() -> None:
     files = dict(generate_project(60))
 
     tree = build_tree({path: text.encode() for path, text in files.items()})
@@ -58,7 +58,7 @@ def test_answers_are_measured_through_a_worker(tmp_path: Path) -> None:
 
 @on_linux
 @pytest.mark.soak
-def test_a_repository_is_measured_on_a_clone_and_stays_as_it_is(repository: Repository) -> None:
+def test_repository_is_measured_on_a_clone_and_left_unchanged(repository: Repository) -> None:
     repository.write({"pay.py": "def charge():\n    return 1\n", "tax.go": "package tax\n\nfunc Add() {}\n"}).commit()
     before = {path: path.read_bytes() for path in repository.root.rglob("*") if path.is_file()}
 
@@ -88,6 +88,6 @@ def test_two_generated_sizes_give_every_published_row() -> None:
         (Options(suite="memory", files=(10,)), "takes no --files"),
     ],
 )
-def test_options_that_do_not_fit_are_refused(options: Options, message: str) -> None:
+def test_invalid_options_are_refused(options: Options, message: str) -> None:
     with pytest.raises(Invalid, match=message):
         suites.run(options)

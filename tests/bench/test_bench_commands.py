@@ -1,4 +1,4 @@
-"""The suite `commands`: its rows, its check of who answered, and the processor time of detached processes."""
+"""The `commands` suite: its rows, its forwarding check, and the CPU time of detached processes."""
 
 import re
 import subprocess
@@ -78,9 +78,7 @@ def test_other_suites_turn_the_resident_process_off(tmp_path: Path, monkeypatch:
 @needs_model
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_quick_run_has_every_published_row_and_leaves_nothing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_quick_run_has_every_published_row_and_cleans_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     temporary = tmp_path / "temporary"
     temporary.mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(temporary))

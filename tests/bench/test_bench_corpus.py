@@ -1,4 +1,4 @@
-"""The corpus: the same on every machine, and shaped like what people write and ask."""
+"""The benchmark corpus is deterministic and resembles real facts and queries."""
 
 import hashlib
 from collections import Counter
@@ -12,7 +12,7 @@ def words_of(text: str) -> list[str]:
     return text.rstrip(".").lower().split()
 
 
-def test_the_same_facts_are_made_on_every_machine() -> None:
+def test_facts_are_identical_on_every_machine() -> None:
     made = "\n".join(f"{text.project} {text.content}" for text in corpus.facts(1_000))
 
     digest = hashlib.sha256(made.encode()).hexdigest()
@@ -20,7 +20,7 @@ def test_the_same_facts_are_made_on_every_machine() -> None:
     assert "1b46253dcd9df1c89c4f2627b33a256f9685b4323836ee97a6979532e1cdb135" == digest
 
 
-def test_a_smaller_corpus_is_the_beginning_of_a_larger_one() -> None:
+def test_smaller_corpus_is_a_prefix_of_a_larger_one() -> None:
     larger = list(corpus.facts(50))
 
     smaller = list(corpus.facts(20))
@@ -36,7 +36,7 @@ def test_another_label_gives_other_facts() -> None:
     assert set() == facts & others
 
 
-def test_facts_have_8_to_30_words_and_lie_in_every_project() -> None:
+def test_facts_have_8_to_30_words_and_cover_every_project() -> None:
     facts = list(corpus.facts(500))
 
     sizes = {len(words_of(text.content)) for text in facts}
@@ -45,7 +45,7 @@ def test_facts_have_8_to_30_words_and_lie_in_every_project() -> None:
     assert {corpus.project(number) for number in range(corpus.PROJECTS)} == {text.project for text in facts}
 
 
-def test_some_words_are_in_many_facts_and_most_words_in_few() -> None:
+def test_word_frequencies_are_skewed() -> None:
     facts = [set(words_of(text.content)) for text in corpus.facts(2_000)]
 
     standing = Counter(word for words in facts for word in words)
@@ -55,7 +55,7 @@ def test_some_words_are_in_many_facts_and_most_words_in_few() -> None:
     assert sum(count <= 20 for count in standing.values()) > len(standing) / 2
 
 
-def test_queries_have_3_to_8_words_and_repeat_by_label() -> None:
+def test_queries_have_3_to_8_words_and_are_deterministic() -> None:
     known = [text.content for text in corpus.facts(200)]
 
     queries = corpus.queries(300, known)
@@ -66,7 +66,7 @@ def test_queries_have_3_to_8_words_and_repeat_by_label() -> None:
 
 
 @pytest.mark.parametrize("size", [3, 5, 8])
-def test_queries_of_a_size_hold_words_of_facts(size: int) -> None:
+def test_queries_contain_words_from_the_corpus(size: int) -> None:
     known = [text.content for text in corpus.facts(200)]
     vocabulary = {word for content in known for word in words_of(content)}
 
@@ -75,7 +75,7 @@ def test_queries_of_a_size_hold_words_of_facts(size: int) -> None:
     assert all(vocabulary & set(words) for words in asked)
 
 
-def test_frequent_queries_hold_words_of_many_facts() -> None:
+def test_frequent_queries_match_many_facts() -> None:
     facts = [set(words_of(text.content)) for text in corpus.facts(1_000)]
 
     queries = corpus.frequent_queries(50)

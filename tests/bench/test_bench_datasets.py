@@ -1,4 +1,4 @@
-"""Sets to measure on: what is read of each format, and what is refused with its place."""
+"""Benchmark datasets: parsing each format, and errors that name their location."""
 
 import json
 from collections.abc import Sequence
@@ -43,7 +43,7 @@ def lines(*objects: dict[str, Any]) -> str:
     return "".join(json.dumps(one) + "\n" for one in objects)
 
 
-def test_a_conversation_is_a_part_and_a_session_a_thread(tmp_path: Path) -> None:
+def test_conversations_become_parts_and_sessions_become_threads(tmp_path: Path) -> None:
     whole = [
         sample([asked("Which?", "D2:2")], **SESSIONS),
         sample([asked("What?", "D1:1")], session_1=[turn(None, "Yes.")]),
@@ -78,13 +78,13 @@ def test_a_conversation_is_a_part_and_a_session_a_thread(tmp_path: Path) -> None
         (["D1:2", "D9:9", "D", "", None, 7], {"D1:2"}),
     ],
 )
-def test_evidence_is_read_as_far_as_it_names_turns(tmp_path: Path, evidence: Any, expected: set[str]) -> None:
+def test_only_evidence_that_names_a_turn_is_used(tmp_path: Path, evidence: Any, expected: set[str]) -> None:
     found = read(tmp_path, [sample([asked("Which?") | {"evidence": evidence}], **SESSIONS)])
 
     assert expected == set(found.questions[0].relevant)
 
 
-def test_questions_without_evidence_and_of_category_5_are_left_out_and_counted(tmp_path: Path) -> None:
+def test_category_5_and_questions_without_evidence_are_skipped(tmp_path: Path) -> None:
     without = {"question": "No evidence?", "category": 1}
     qa = [asked("A?", "D1:1"), asked("B?"), asked("C?", "D7:7"), asked("D?", "D1:1", category=5), without]
 
@@ -94,7 +94,7 @@ def test_questions_without_evidence_and_of_category_5_are_left_out_and_counted(t
     assert {"questions without evidence": 3, "questions of category 5": 1} == found.left_out
 
 
-def test_a_conversation_by_itself_is_read_like_a_list_of_one(tmp_path: Path) -> None:
+def test_single_conversation_is_read_like_a_list(tmp_path: Path) -> None:
     one = sample([asked("Which?", "D1:2")], **SESSIONS)
 
     assert read(tmp_path, [one]).questions == read(tmp_path, json.dumps(one, indent=2)).questions
@@ -107,7 +107,7 @@ def test_a_turn_without_text_or_picture_is_left_out(tmp_path: Path) -> None:
     assert {"D1:2": 1.0} == found.questions[0].relevant
 
 
-def test_evidence_names_the_first_of_two_turns_with_one_name(tmp_path: Path) -> None:
+def test_duplicate_turn_id_resolves_to_the_first_turn(tmp_path: Path) -> None:
     found = read(tmp_path, [sample([asked("A?", "D1:1")], session_1=[turn("D1:1", "One."), turn("D1:1", "Two.")])])
 
     assert ["Ann: One."] == [d.text for d in found.documents if d.id in found.questions[0].relevant]
@@ -126,7 +126,7 @@ def beir(folder: Path, qrels: dict[str, str] | None = None, **files: str) -> Pat
     return folder
 
 
-def test_a_folder_of_beir_is_read_with_its_grades(tmp_path: Path) -> None:
+def test_beir_folder_is_read_with_relevance_grades(tmp_path: Path) -> None:
     found = datasets.read(beir(tmp_path / "set"))
 
     assert [("d1", "Title\nFirst."), ("d2", "Second.")] == [(d.id, d.text) for d in found.documents]
@@ -134,7 +134,7 @@ def test_a_folder_of_beir_is_read_with_its_grades(tmp_path: Path) -> None:
     assert {"questions without evidence": 1} == found.left_out
 
 
-def test_the_test_split_is_taken_where_it_is_there(tmp_path: Path) -> None:
+def test_test_split_is_preferred(tmp_path: Path) -> None:
     splits = {"dev.tsv": "query-id\tcorpus-id\tscore\nq1\td1\t1\n", "test.tsv": "q2\td2\t1\n"}
 
     both = datasets.read(beir(tmp_path / "both", splits))
@@ -143,7 +143,7 @@ def test_the_test_split_is_taken_where_it_is_there(tmp_path: Path) -> None:
     assert (["q2"], ["q1"]) == ([q.id for q in both.questions], [q.id for q in one.questions])
 
 
-def test_a_question_that_is_in_the_corpus_itself_is_not_counted_as_a_hit(tmp_path: Path) -> None:
+def test_question_in_the_corpus_is_not_its_own_hit(tmp_path: Path) -> None:
     corpus = lines(
         {"_id": "q1", "text": "one?"}, {"_id": "q2", "text": "Another text."}, {"_id": "d1", "text": "First."}
     )
@@ -154,7 +154,7 @@ def test_a_question_that_is_in_the_corpus_itself_is_not_counted_as_a_hit(tmp_pat
     assert ["q1", None] == [question.without for question in found.questions]
 
 
-def test_lines_of_questions_are_searched_among_all_their_answers(tmp_path: Path) -> None:
+def test_jsonl_answers_form_the_corpus(tmp_path: Path) -> None:
     content = lines({"query": "one?", "relevant": "First."}, {"query": "two?", "relevant": ["Second.", "First."]})
 
     found = read(tmp_path, content, "data.jsonl")
@@ -163,7 +163,7 @@ def test_lines_of_questions_are_searched_among_all_their_answers(tmp_path: Path)
     assert [1, 2] == [len(question.relevant) for question in found.questions]
 
 
-def test_lines_may_name_texts_of_the_file_by_id_or_word_for_word(tmp_path: Path) -> None:
+def test_jsonl_references_documents_by_id_or_exact_text(tmp_path: Path) -> None:
     content = lines(
         {"query": "one?", "relevant": "a"},
         {"id": "a", "text": "First."},
@@ -178,7 +178,7 @@ def test_lines_may_name_texts_of_the_file_by_id_or_word_for_word(tmp_path: Path)
     assert [{"a": 1.0}, {"a": 1.0, "7": 1.0}] == [question.relevant for question in found.questions]
 
 
-def test_documents_of_the_same_text_are_one(tmp_path: Path) -> None:
+def test_identical_documents_are_deduplicated(tmp_path: Path) -> None:
     content = lines(
         {"id": "a", "text": "Same."}, {"id": "b", "text": "Same."}, {"id": "c", "text": "Other."},
         {"query": "which?", "relevant": ["b", "a"]},
@@ -218,7 +218,7 @@ def test_documents_of_the_same_text_are_one(tmp_path: Path) -> None:
         ("[" * 100_000, "nested too deeply"),
     ],
 )
-def test_a_wrong_file_is_refused_with_the_place_and_the_reason(tmp_path: Path, content: str, expected: str) -> None:
+def test_invalid_file_is_refused_with_location_and_reason(tmp_path: Path, content: str, expected: str) -> None:
     with pytest.raises(Invalid) as refused:
         read(tmp_path, content)
 
@@ -237,7 +237,7 @@ def test_a_wrong_file_is_refused_with_the_place_and_the_reason(tmp_path: Path, c
         ({}, {"test.tsv": "q1\tgone\t1\n"}, "no question whose answer is in it"),
     ],
 )
-def test_a_wrong_folder_is_refused_with_the_place_and_the_reason(
+def test_invalid_folder_is_refused_with_location_and_reason(
     tmp_path: Path, files: dict[str, str], qrels: dict[str, str] | None, expected: str
 ) -> None:
     with pytest.raises(Invalid) as refused:
@@ -246,14 +246,14 @@ def test_a_wrong_folder_is_refused_with_the_place_and_the_reason(
     assert expected in refused.value.message
 
 
-def test_what_is_not_there_is_said(tmp_path: Path) -> None:
+def test_missing_dataset_is_reported(tmp_path: Path) -> None:
     with pytest.raises(NotFound):
         datasets.read(tmp_path / "none.json")
     with pytest.raises(Invalid, match=r"a folder without corpus\.jsonl"):
         datasets.read(tmp_path)
 
 
-def test_a_file_beyond_the_bound_is_not_read(tmp_path: Path) -> None:
+def test_oversized_file_is_not_read(tmp_path: Path) -> None:
     large = tmp_path / "large.jsonl"
     with large.open("wb") as file:
         file.truncate(limits.BENCH_DATA_BYTES_MAX + 1)
@@ -281,14 +281,14 @@ def test_any_json_is_read_or_refused(tmp_path_factory: pytest.TempPathFactory, v
     assert all((question.part, name) in known for question in found.questions for name in question.relevant)
 
 
-def test_our_own_dialogues_name_turns_that_are_there() -> None:
+def test_bundled_dialogues_reference_existing_turns() -> None:
     found = next(iter(suite.own()))
 
     assert {"questions of category 5": 3} == found.left_out
     assert (13, 290) == (len({document.part for document in found.documents}), len(found.questions))
 
 
-def test_the_question_of_a_function_is_not_in_it() -> None:
+def test_function_text_does_not_contain_its_question() -> None:
     found = docstrings.read()
 
     texts = {document.id: document.text for document in found.documents}

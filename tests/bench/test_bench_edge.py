@@ -1,4 +1,4 @@
-"""The suite `edge` as it runs: nodes in processes of their own, all of which end."""
+"""The `edge` suite: servers run in separate processes, and all of them exit."""
 
 import itertools
 from pathlib import Path

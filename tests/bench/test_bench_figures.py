@@ -1,4 +1,4 @@
-"""Figures: medians with their spread, and what is met or missed."""
+"""Measurements: medians, their spread, and whether targets are met."""
 
 import msgspec
 import pytest
@@ -20,7 +20,7 @@ from cortex.bench.table import lines
         (None, 5, ""),
     ],
 )
-def test_a_figure_says_whether_its_target_is_met(
+def test_measurement_reports_whether_its_target_is_met(
     target: figures.Target | None, value: float, verdict: figures.Verdict
 ) -> None:
     figure = figures.measured("a", "ms", [value], target)
@@ -28,31 +28,31 @@ def test_a_figure_says_whether_its_target_is_met(
     assert verdict == figure.verdict
 
 
-def test_a_figure_is_the_median_with_its_extremes() -> None:
+def test_measurement_has_median_minimum_and_maximum() -> None:
     figure = figures.measured("a", "ms", [3.0, 1.0, 100.0])
 
     assert (3.0, 1.0, 100.0, 3) == (figure.value, figure.low, figure.high, figure.samples)
 
 
-def test_figures_claim_four_digits_at_most() -> None:
+def test_values_are_rounded_to_four_significant_digits() -> None:
     figure = figures.measured("a", "ms", [1.234567])
 
     assert 1.235 == figure.value
 
 
 @pytest.mark.parametrize(("percent", "expected"), [(50, 5), (95, 10), (100, 10), (1, 1)])
-def test_percentiles_are_of_the_nearest_rank(percent: int, expected: float) -> None:
+def test_percentiles_use_nearest_rank(percent: int, expected: float) -> None:
     assert expected == figures.percentile([10, 9, 8, 7, 6, 5, 4, 3, 2, 1], percent)
 
 
-def test_what_was_not_measured_says_why() -> None:
+def test_skipped_measurement_shows_its_reason() -> None:
     shown = "\n".join(lines(benchmark(figures.not_measured("a", "ms", "no such thing", figures.below(1)))))
 
     assert "not measured" in shown
     assert "a: no such thing" in shown
 
 
-def test_a_peer_that_is_missing_has_no_figures() -> None:
+def test_missing_peer_has_no_measurements() -> None:
     shown = list(
         lines(benchmark(peer=PeerProduct(name="other", version=None, figures=[], ratios=[], note="not installed")))
     )
@@ -60,7 +60,7 @@ def test_a_peer_that_is_missing_has_no_figures() -> None:
     assert "other: not installed" == shown[-1]
 
 
-def test_the_table_holds_every_figure_and_every_ratio() -> None:
+def test_table_shows_every_measurement_and_ratio() -> None:
     own = figures.measured("add", "ms", [1_234.0, 2_000.0, 1_000.0], figures.below(2))
     ratio = figures.measured("add", "times", [7.5])
     peer = PeerProduct(name="other", version="1", figures=[figures.measured("add", "ms", [9.0])], ratios=[ratio])

@@ -1,4 +1,4 @@
-"""The checker of the suite `edge` finds an answer that is stale, early, or of two times at once."""
+"""The `edge` suite's checker detects stale, premature and inconsistent responses."""
 
 import pytest
 
@@ -20,13 +20,11 @@ SLOT = Slot("work", "zqa", "The port", [SlotState(0, 0, 0), SlotState(1, 100, 11
         (200, 210, {None}),
     ],
 )
-def test_a_question_may_find_what_held_at_some_moment_while_it_was_open(
-    start: int, end: int, possible: set[int | None]
-) -> None:
+def test_query_may_return_any_value_current_while_it_ran(start: int, end: int, possible: set[int | None]) -> None:
     assert possible == SLOT.possible(start, end)
 
 
-def test_what_an_answer_says_of_a_slot_is_read_from_it() -> None:
+def test_values_of_a_key_are_extracted_from_a_response() -> None:
     body = SLOT.content(7).encode()
 
     assert {7} == SLOT.values_in(body)

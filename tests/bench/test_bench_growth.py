@@ -1,4 +1,4 @@
-"""The probe that compares a batch in a large memory with one in a small memory."""
+"""The probe that compares a batch in a large database with one in a small database."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The suite `ledger`: complete, on logs that verify, and gone without a trace."""
+"""The `ledger` suite measures everything on valid logs and cleans up."""
 
 from pathlib import Path
 
@@ -54,20 +54,20 @@ def test_a_quick_run_measures_everything(ran: Benchmark) -> None:
     assert [] == [figure.note for figure in ran.figures if figure.verdict == "not measured"]
 
 
-def test_votes_that_were_acknowledged_are_in_the_ledger_once(ran: Benchmark) -> None:
+def test_acknowledged_votes_are_recorded_exactly_once(ran: Benchmark) -> None:
     kept = next(figure for figure in ran.figures if figure.name.endswith("there once"))
 
     assert (160, "met") == (kept.value, kept.verdict)
 
 
-def test_people_see_all_that_programs_get(ran: Benchmark) -> None:
+def test_text_output_covers_the_json_result(ran: Benchmark) -> None:
     shown = "\n".join(lines(ran))
 
     assert all(figure.name in shown for figure in ran.figures)
     assert {code for row in ran.attacks for code in row.owner} <= set(shown.split())
 
 
-def test_the_attacks_stand_in_a_table_and_none_goes_unfound(ran: Benchmark) -> None:
+def test_every_attack_is_listed_and_detected(ran: Benchmark) -> None:
     flipped = [row for row in ran.attacks if (row.attack, row.level) == ("a vote flipped", "witness keys")]
 
     assert [0.0] == [figure.value for figure in ran.figures if figure.name == "attacks that nobody finds"]
@@ -77,7 +77,7 @@ def test_the_attacks_stand_in_a_table_and_none_goes_unfound(ran: Benchmark) -> N
     ] == [(row.memory, row.owner, row.outsider) for row in flipped[:2]]
 
 
-def test_measuring_leaves_a_log_its_size(tmp_path: Path) -> None:
+def test_measuring_does_not_change_log_size(tmp_path: Path) -> None:
     for size in (1, 25):
         fixture.fill(Task(probe="fill votes", folder=str(tmp_path), quick=True, size=size))
 
@@ -100,7 +100,7 @@ def test_filled_logs_hold_votes_of_every_agent_on_each_fact(tmp_path: Path) -> N
         tx.close()
 
 
-def test_facts_are_no_option_of_the_ledger() -> None:
+def test_ledger_suite_refuses_the_facts_option() -> None:
     with pytest.raises(Invalid, match="the suite ledger takes no --facts"):
         suites.run(suites.Options(suite="ledger", facts=(10,)))
 

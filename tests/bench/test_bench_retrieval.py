@@ -1,4 +1,4 @@
-"""The suite `retrieval` as it runs, and the scores that are published."""
+"""The `retrieval` suite and its published scores."""
 
 import json
 import subprocess
@@ -61,7 +61,7 @@ def run(*arguments: str, cwd: Path, **environment: str) -> Any:
     return json.loads(done.stdout)
 
 
-def test_without_an_embedder_text_alone_is_measured_and_the_rest_says_why(data: Path, tmp_path: Path) -> None:
+def test_only_full_text_is_measured_without_an_embedder(data: Path, tmp_path: Path) -> None:
     found = run("--data", "dialogue.json", "--results", "results.jsonl", cwd=tmp_path, CORTEX_EMBEDDER_KIND="none")
 
     assert (None, None, None) == (found["semantic"], found["hybrid"], found["embedder"])
@@ -73,7 +73,7 @@ def test_without_an_embedder_text_alone_is_measured_and_the_rest_says_why(data: 
     assert 1.0 == found["text"]["any@5"]["mean"]
 
 
-def test_each_question_and_mode_is_a_line_of_the_results(data: Path, tmp_path: Path) -> None:
+def test_results_have_one_line_per_question_and_mode(data: Path, tmp_path: Path) -> None:
     run("--data", str(data), "--results", "results.jsonl", cwd=tmp_path, CORTEX_EMBEDDER_KIND="none")
 
     rows = [json.loads(line) for line in (tmp_path / "results.jsonl").read_bytes().splitlines()]
@@ -84,7 +84,7 @@ def test_each_question_and_mode_is_a_line_of_the_results(data: Path, tmp_path: P
     assert all(MEASURES == set(row["scores"]) for row in rows)
 
 
-def test_a_results_file_that_exists_is_not_written_over(data: Path, tmp_path: Path) -> None:
+def test_existing_results_file_is_not_overwritten(data: Path, tmp_path: Path) -> None:
     kept = tmp_path / "kept.jsonl"
     kept.write_text("mine")
 
@@ -111,7 +111,7 @@ def test_options_of_another_suite_are_refused(options: Options, expected: str) -
 @needs_model
 @pytest.mark.parametrize("content", ['{"query": "a vessel", "relevant": "The boat is green."}\n'])
 @needs_reranker
-def test_all_modes_stand_at_the_top_of_the_answer(tmp_path: Path, content: str) -> None:
+def test_all_modes_are_top_level_fields_of_the_result(tmp_path: Path, content: str) -> None:
     (tmp_path / "lines.jsonl").write_text(content)
 
     found = run("--data", "lines.jsonl", cwd=tmp_path, CORTEX_EMBEDDER_FOLDER=str(MODELS))
@@ -147,7 +147,7 @@ def whole() -> RetrievalSets:
 
 @needs_model
 @pytest.mark.xdist_group("retrieval")
-def test_the_first_questions_are_answered_no_worse(some: RetrievalSets) -> None:
+def test_scores_of_the_first_questions_do_not_regress(some: RetrievalSets) -> None:
     assert ["dialogues"] == [one.data for one in some.sets]
     assert [] == list(published_scores.fallen({"dialogues": SCORES_OF_SOME}, some.sets[0]))
 
@@ -168,7 +168,7 @@ def test_no_published_score_has_fallen(whole: RetrievalSets) -> None:
 @pytest.mark.parametrize("number", [0, 1])
 @pytest.mark.parametrize("other", ["text", "semantic"])
 @pytest.mark.parametrize("measure", ["recall_10", "any_5"])
-def test_hybrid_search_is_better_than_either_of_its_halves(
+def test_hybrid_search_beats_full_text_and_semantic(
     whole: RetrievalSets, number: int, other: str, measure: str
 ) -> None:
     one = whole.sets[number]
@@ -187,7 +187,7 @@ def test_hybrid_search_beats_full_text_on_transcripts(whole: RetrievalSets) -> N
 
 @needs_model
 @pytest.mark.xdist_group("retrieval")
-def test_people_see_the_scores_of_every_set(some: RetrievalSets) -> None:
+def test_text_output_shows_the_scores_of_every_dataset(some: RetrievalSets) -> None:
     another = structs.replace(some.sets[0], data="another set")
 
     shown = "\n".join(lines(structs.replace(some, sets=[*some.sets, another])))
@@ -197,7 +197,7 @@ def test_people_see_the_scores_of_every_set(some: RetrievalSets) -> None:
     assert all(f"\n{mode} " in shown for mode in MODES if mode != "deep")
 
 
-def test_a_score_that_fell_is_named() -> None:
+def test_score_regression_is_reported() -> None:
     spread = {"mean": 0.5, "low": 0.4, "high": 0.6}
     scores = dict.fromkeys(MEASURES, spread) | {"latency_ms": {"p50": 1.0, "p95": 2.0}}
     nothing = dict.fromkeys(["embedder", "semantic", "hybrid", "hybrid_minus_text", "hybrid_minus_semantic"])
@@ -212,7 +212,7 @@ def test_a_score_that_fell_is_named() -> None:
     assert [] == list(published_scores.fallen({"another": {"text": {"mrr": 0.9}}}, one))
 
 
-def test_a_quick_run_asks_some_questions_whose_answers_are_there() -> None:
+def test_quick_run_samples_answerable_questions() -> None:
     for whole in suite.own():
         some = suite.shortened(whole)
 

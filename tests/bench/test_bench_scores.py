@@ -1,4 +1,4 @@
-"""Scores: known answers, and what holds of any."""
+"""Retrieval scores: known values and general properties."""
 
 import math
 
@@ -28,7 +28,7 @@ def judged(found: str, relevant: dict[str, float] = RELEVANT) -> Judged:
         ("0123456789ab", Judged(0.0, 0.0, 0.0, 0.0, 0.0)),
     ],
 )
-def test_a_question_is_judged_by_the_places_of_its_answers(found: str, expected: Judged) -> None:
+def test_question_is_scored_by_the_ranks_of_its_answers(found: str, expected: Judged) -> None:
     assert expected == judged(found)
 
 
@@ -40,7 +40,7 @@ def test_a_better_answer_counts_for_more() -> None:
 
 
 @given(found=st.lists(st.sampled_from("abcdefghijklmnop"), unique=True, max_size=10))
-def test_measures_are_shares_and_agree_with_each_other(found: list[str]) -> None:
+def test_scores_are_consistent_fractions(found: list[str]) -> None:
     one = judged("".join(found))
 
     assert all(0 <= getattr(one, name) <= 1 for name in scores.MEASURES)
@@ -49,7 +49,7 @@ def test_measures_are_shares_and_agree_with_each_other(found: list[str]) -> None
     assert (one.recall_10 > 0) == (one.mrr > 0) == (one.ndcg_10 > 0)
 
 
-def test_a_mean_lies_within_its_bounds_and_repeats() -> None:
+def test_mean_is_deterministic_and_within_its_interval() -> None:
     some = [judged("ab")] * 30 + [judged("xy")] * 10
     answers = [Answered([], float(number)) for number in range(40)]
 
@@ -61,13 +61,13 @@ def test_a_mean_lies_within_its_bounds_and_repeats() -> None:
     assert (19.0, 37.0) == (first.latency_ms.p50, first.latency_ms.p95)
 
 
-def test_where_all_questions_are_alike_nothing_is_uncertain() -> None:
+def test_identical_scores_have_no_spread() -> None:
     found = scores.score([judged("ab")] * 5, [Answered([], 1.0)] * 5)
 
     assert scores.Spread(1.0, 1.0, 1.0) == found.ndcg_10
 
 
-def test_what_is_gained_is_told_from_chance() -> None:
+def test_gain_is_distinguished_from_noise() -> None:
     better, worse = [judged("ab")] * 20, [judged("ab")] * 10 + [judged("xy")] * 10
 
     gained, nothing = scores.gain(better, worse), scores.gain(worse, worse)

@@ -1,4 +1,4 @@
-"""The suite as it runs: complete, on a throwaway folder, and gone without a trace."""
+"""The suite measures everything in a temporary folder and cleans up."""
 
 import os
 import signal
@@ -118,13 +118,13 @@ def test_a_quick_run_measures_everything(ran: Ran) -> None:
     assert all(figure.low <= figure.value <= figure.high for figure in ran.result.figures)  # type: ignore[operator]
 
 
-def test_what_several_processes_store_is_kept(ran: Ran) -> None:
+def test_concurrent_processes_lose_no_writes(ran: Ran) -> None:
     kept = next(figure for figure in ran.result.figures if figure.name.endswith("kept"))
 
     assert (80, "met", "") == (kept.value, kept.verdict, kept.note)
 
 
-def test_the_machine_is_named_with_the_result(ran: Ran) -> None:
+def test_result_describes_the_machine(ran: Ran) -> None:
     machine = ran.result.machine
 
     assert machine.cpus >= 1
@@ -132,7 +132,7 @@ def test_the_machine_is_named_with_the_result(ran: Ran) -> None:
     assert all(speed.value is not None and speed.value > 0 for speed in (machine.sync, machine.loop))
 
 
-def test_a_peer_has_figures_and_ratios_or_is_not_installed(ran: Ran) -> None:
+def test_peer_is_measured_unless_not_installed(ran: Ran) -> None:
     assert list(PEERS) == [peer.name for peer in ran.result.peers]
     for peer in ran.result.peers:
         assert (peer.version is None) == (peer.note == "not installed")
@@ -140,12 +140,12 @@ def test_a_peer_has_figures_and_ratios_or_is_not_installed(ran: Ran) -> None:
         assert {ratio.name for ratio in peer.ratios} <= {figure.name for figure in peer.figures}
 
 
-def test_nothing_is_left_on_the_disk_and_nothing_of_the_user_is_touched(ran: Ran) -> None:
+def test_run_cleans_up_and_leaves_user_files_alone(ran: Ran) -> None:
     assert [] == list(ran.temporary.iterdir())
     assert [] == list(ran.home.iterdir())
 
 
-def test_people_see_all_that_programs_get(ran: Ran) -> None:
+def test_text_output_covers_the_json_result(ran: Ran) -> None:
     shown = "\n".join(lines(ran.result))
 
     assert all(figure.name in shown for figure in ran.result.figures)
@@ -153,7 +153,7 @@ def test_people_see_all_that_programs_get(ran: Ran) -> None:
 
 
 @pytest.mark.skipif(os.name != "posix", reason="signals of POSIX")
-def test_an_interrupt_ends_every_process_and_leaves_nothing(tmp_path: Path) -> None:
+def test_interrupt_stops_every_process_and_cleans_up(tmp_path: Path) -> None:
     temporary, home = tmp_path / "temporary", tmp_path / "home"
     temporary.mkdir()
     home.mkdir()
@@ -176,7 +176,7 @@ def test_an_interrupt_ends_every_process_and_leaves_nothing(tmp_path: Path) -> N
 
 
 @pytest.mark.skipif(os.name != "posix", reason="process groups of POSIX")
-def test_a_benchmark_that_is_killed_takes_its_worker_along(tmp_path: Path) -> None:
+def test_worker_exits_when_the_benchmark_is_killed(tmp_path: Path) -> None:
     reading, holding = os.pipe()
     task = Task(probe="stores", folder=str(tmp_path), quick=False)
     worker = subprocess.Popen(
@@ -191,7 +191,7 @@ def test_a_benchmark_that_is_killed_takes_its_worker_along(tmp_path: Path) -> No
     assert worker.wait(timeout=60) in {-signal.SIGKILL, 1}
 
 
-def test_a_probe_that_fails_says_why(tmp_path: Path) -> None:
+def test_failed_probe_reports_its_reason(tmp_path: Path) -> None:
     answer = measure(Task(probe="peer stores", folder=str(tmp_path), quick=True, peer="nobody"))
 
     assert "KeyError: 'nobody'" == answer.failed
@@ -208,7 +208,7 @@ def test_a_probe_that_fails_says_why(tmp_path: Path) -> None:
         (suites.Options(facts=(1, 2, 3, 4, 5)), "facts of 1, 2, 3, 4, 5"),
     ],
 )
-def test_options_that_cannot_be_are_refused(options: suites.Options, found: str) -> None:
+def test_invalid_options_are_refused(options: suites.Options, found: str) -> None:
     with pytest.raises(Invalid, match=found):
         suites.run(options)
 

@@ -1,4 +1,4 @@
-"""The suite `trust`: the same runs for the same seed, votes as the scenarios say, and a picture on request."""
+"""The `trust` suite: deterministic runs, votes that follow the scenarios, and optional plots."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -53,14 +53,14 @@ def test_a_quick_run_simulates_every_scenario(ran: Benchmark) -> None:
     assert {"", "there were none"} == {figure.note for figure in ran.figures}
 
 
-def test_people_see_each_scenario_in_a_row(ran: Benchmark) -> None:
+def test_text_output_has_one_row_per_scenario(ran: Benchmark) -> None:
     shown = list(lines(ran))
 
     for scenario in QUICK.values():
         assert 1 == sum(line.startswith(f"{scenario.name}  ") for line in shown), scenario.name
 
 
-def test_what_the_rules_promise_has_a_bar_and_known_limits_have_none() -> None:
+def test_guarantees_have_targets_and_known_limits_do_not() -> None:
     barred = {key for key, scenario in FULL.items() if scenario.bar}
 
     assert {key for key, scenario in FULL.items() if scenario.name.startswith("limit: ")} == FULL.keys() - barred - {
@@ -77,7 +77,7 @@ def test_a_seed_always_gives_the_same_run(key: str) -> None:
     assert first != other
 
 
-def test_the_facts_and_the_honest_votes_of_a_seed_are_the_same_whoever_attacks() -> None:
+def test_facts_and_honest_votes_do_not_depend_on_the_attack() -> None:
     honest = []
     for key in ("nobody", "liars on each target, last", "new"):
         world = scenarios.world(QUICK[key], 1, FEW)
@@ -91,7 +91,7 @@ def test_the_facts_and_the_honest_votes_of_a_seed_are_the_same_whoever_attacks()
 @pytest.mark.parametrize(
     ("order", "least", "most"), [("first", -HOUR_S, 0), ("mixed", 0, 12 * HOUR_S), ("last", 12 * HOUR_S, 13 * HOUR_S)]
 )
-def test_liars_vote_when_they_are_said_to_and_against_the_truth(order: str, least: int, most: int) -> None:
+def test_liars_vote_falsely_on_schedule(order: str, least: int, most: int) -> None:
     scenario = FULL[f"liars on each target, {order}"]
     world = scenarios.world(scenario, 0, FEW)
 
@@ -103,7 +103,7 @@ def test_liars_vote_when_they_are_said_to_and_against_the_truth(order: str, leas
     assert all(least <= lie.at_s - lie.fact * scenarios.FACT_EVERY_S <= most for lie in lies)
 
 
-def test_camouflaged_identities_tell_the_truth_until_they_attack() -> None:
+def test_camouflaged_identities_are_honest_until_they_attack() -> None:
     scenario = FULL["few camouflaged"]
     world = scenarios.world(scenario, 0, FEW)
 
@@ -114,14 +114,14 @@ def test_camouflaged_identities_tell_the_truth_until_they_attack() -> None:
     assert 90 < len(votes) / FEW < 110
 
 
-def test_votes_come_in_the_order_of_time() -> None:
+def test_votes_are_chronological() -> None:
     for scenario in QUICK.values():
         votes = scenarios.votes(scenario, scenarios.world(scenario, 0, FEW), 0)
 
         assert sorted(vote.at_s for vote in votes) == [vote.at_s for vote in votes]
 
 
-def test_new_identities_change_no_verdict_but_those_of_the_linear_rule() -> None:
+def test_new_identities_only_affect_the_linear_rule() -> None:
     alone = simulation.simulate(QUICK["nobody"], 0, FEW)
     attacked = simulation.simulate(QUICK["new"], 0, FEW)
 
@@ -137,7 +137,7 @@ def test_liars_lose_their_reputation_and_honest_agents_gain() -> None:
     assert history[-1].means["liar"] < 0.3 < 0.8 < history[-1].means["honest"]
 
 
-def test_unanimous_facts_are_decided_rightly_and_unvoted_ones_are_open() -> None:
+def test_unanimous_facts_are_decided_and_unvoted_ones_stay_open() -> None:
     everyone = Scenario("all honest agents vote", honest_votes=scenarios.HONEST)
     nobody = Scenario("liars alone", liars=2, voting=(2,), everywhere=True, honest_votes=0)
 
@@ -152,7 +152,7 @@ def test_unanimous_facts_are_decided_rightly_and_unvoted_ones_are_open() -> None
 @pytest.mark.parametrize(
     ("form", "begins"), [("svg", b"<?xml"), pytest.param("png", b"\x89PNG", marks=pytest.mark.soak)]
 )
-def test_a_picture_of_the_same_runs_has_the_same_bytes(tmp_path: Path, form: str, begins: bytes) -> None:
+def test_plot_is_reproducible(tmp_path: Path, form: str, begins: bytes) -> None:
     for key in ("nobody", "liars on each target, mixed", "many camouflaged", "slow"):
         runs = [simulation.simulate(QUICK[key], 0, FEW)]
         simulation_suite.runs_file(tmp_path, key).write_bytes(msgspec.json.encode(runs))
@@ -168,7 +168,7 @@ def test_a_picture_of_the_same_runs_has_the_same_bytes(tmp_path: Path, form: str
 
 
 @needs_matplotlib
-def test_a_plot_is_a_new_file(tmp_path: Path) -> None:
+def test_plot_does_not_overwrite_a_file(tmp_path: Path) -> None:
     target = tmp_path / "plot.svg"
     target.write_text("mine")
 
@@ -179,13 +179,13 @@ def test_a_plot_is_a_new_file(tmp_path: Path) -> None:
 
 
 @needs_matplotlib
-def test_a_plot_has_a_folder_to_be_in(tmp_path: Path) -> None:
+def test_plot_requires_an_existing_folder(tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="there is no folder"):
         suites.run(suites.Options(suite="trust", plot=str(tmp_path / "none" / "plot.svg")))
 
 
 @needs_matplotlib
-def test_a_picture_is_drawn_of_the_runs_that_there_are(tmp_path: Path) -> None:
+def test_plot_is_drawn_from_available_runs(tmp_path: Path) -> None:
     answer = measure(Task(probe="plot trust", folder=str(tmp_path), quick=True, mode="svg"))
 
     assert "" == answer.failed

@@ -1,4 +1,4 @@
-"""The suite `vectors` as it runs: the same vectors for all, and answers compared with the right ones."""
+"""The `vectors` suite: deterministic vectors, and results compared with exact neighbours."""
 
 import asyncio
 from collections.abc import Sequence
@@ -56,7 +56,7 @@ def run(temporary: Path, folder: Path, against: tuple[str, ...] = ()) -> Benchma
     return found
 
 
-def test_without_a_model_vectors_alone_are_measured_and_the_rest_says_why(tmp_path: Path) -> None:
+def test_only_vectors_are_measured_without_a_model(tmp_path: Path) -> None:
     found = run(tmp_path, tmp_path / "no models")
 
     names = [figure.name for figure in found.figures if figure.verdict != "not measured"]
@@ -127,7 +127,7 @@ def test_vectors_are_the_same_in_every_run(tmp_path: Path) -> None:
     assert np.allclose(np.linalg.norm(made[0], axis=1), 1, atol=1e-5)
 
 
-def test_the_right_answers_are_the_nearest(tmp_path: Path) -> None:
+def test_ground_truth_is_the_nearest_neighbours(tmp_path: Path) -> None:
     source = np.random.Generator(np.random.PCG64(1))
     held = source.standard_normal((25_000, 384)).astype(np.float32)
     held /= np.linalg.norm(held, axis=1, keepdims=True)

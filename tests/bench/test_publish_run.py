@@ -1,4 +1,4 @@
-"""Publishing a run: rows of the page get the figures that they name, and the README has those of the page."""
+"""Publishing a run updates the results page, and the README matches that page."""
 
 import importlib
 import json
@@ -59,7 +59,7 @@ def run_of(*peers: PeerProduct) -> Benchmark:
     )
 
 
-def test_a_run_fills_the_rows_of_its_suite_and_names_those_that_it_lacks(publishing: ModuleType, tables: dict) -> None:
+def test_run_fills_its_rows_and_reports_missing_ones(publishing: ModuleType, tables: dict) -> None:
     chroma = PeerProduct(name="chromadb", version="1", figures=[measured("search: p50", "ms", [2.0])], ratios=[])
     before = publishing.render_page(tables).splitlines()
 
@@ -74,7 +74,7 @@ def test_a_run_fills_the_rows_of_its_suite_and_names_those_that_it_lacks(publish
     assert ["gone"] == lacking
 
 
-def test_only_a_run_with_others_names_their_versions(publishing: ModuleType, tables: dict) -> None:
+def test_only_runs_with_peers_list_peer_versions(publishing: ModuleType, tables: dict) -> None:
     tables["Comparison"].append(["version", "", "", ""])
     chroma = PeerProduct(name="chromadb", version="1.5", figures=[], ratios=[])
 
@@ -85,13 +85,13 @@ def test_only_a_run_with_others_names_their_versions(publishing: ModuleType, tab
     assert "version" not in lacking
 
 
-def test_figures_beside_others_stay_where_a_run_has_no_others(publishing: ModuleType, tables: dict) -> None:
+def test_run_without_peers_preserves_peer_comparisons(publishing: ModuleType, tables: dict) -> None:
     publishing.fill_tables(tables, "memory", publishing.cells_of(run_of()))
 
     assert publishing.render_page(tables).endswith("| search: p50 | | | 5 ms |\n")
 
 
-def test_the_figures_of_a_command_share_a_row_and_reach_the_readme(publishing: ModuleType) -> None:
+def test_command_measurements_share_a_row_and_reach_the_readme(publishing: ModuleType) -> None:
     figures = [
         measured("cortex list, 5,000 facts, with resident: CPU", "times", [2.54], at_most(4)),
         measured("cortex list, 5,000 facts, with resident: wall", "ms", [41]),
@@ -111,7 +111,7 @@ def test_the_figures_of_a_command_share_a_row_and_reach_the_readme(publishing: M
     )
 
 
-def test_the_readme_has_the_figures_of_the_page(publishing: ModuleType) -> None:
+def test_readme_matches_the_results_page(publishing: ModuleType) -> None:
     readme, page = publishing.README.read_text(), publishing.PAGE.read_text()
 
     assert publishing.with_headlines(readme, page) == readme

@@ -1,4 +1,4 @@
-"""Commands use the node that serves their file, answer as they do without it, and survive its death."""
+"""Commands use the server that has their database open, give the same results without it, and survive its crash."""
 
 import json
 import threading
@@ -57,7 +57,7 @@ def cortex(*words: str) -> Any:
     return run(["--json", *words]).body
 
 
-def test_the_node_embeds_and_the_answers_are_those_of_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_server_embeds_and_results_match_direct_access(monkeypatch: pytest.MonkeyPatch) -> None:
     def ask() -> tuple[list[Any], list[Any]]:
         return cortex("search", "van", "--mode", "semantic")["hits"], cortex("recall")["facts"]
 
@@ -76,21 +76,21 @@ def test_the_node_embeds_and_the_answers_are_those_of_the_file(monkeypatch: pyte
     assert (alone["actor"], alone["project"]) == (stored["actor"], stored["project"])
 
 
-def test_a_personal_preference_is_recognised_as_on_the_file() -> None:
+def test_personal_preference_is_recognised_through_the_server() -> None:
     stored = cortex("store", "I prefer short answers")
     cortex("retract", stored["id"])  # the other tests would find it from their projects
 
     assert "user" == stored["project"]
 
 
-def test_a_setting_that_the_node_lacks_still_holds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_local_setting_applies_when_the_server_lacks_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_STORE_PERSONAL", "refuse")
 
     assert "sensitive" == run(["--json", "store", "Ana's address is ana.berger@gmail.com"]).error_kind
 
 
 @pytest.mark.parametrize("committed", [False, True])
-def test_a_store_that_the_node_never_answers_is_done_once(monkeypatch: pytest.MonkeyPatch, *, committed: bool) -> None:
+def test_unanswered_store_is_applied_once(monkeypatch: pytest.MonkeyPatch, *, committed: bool) -> None:
     exchange = Client._exchange
 
     async def cut_off(*given: Any) -> None:

@@ -1,4 +1,4 @@
-"""The commands there are: from the catalog, and the command line's own."""
+"""Commands generated from the catalog, and CLI-only commands."""
 
 import json
 from typing import Any
@@ -33,11 +33,11 @@ def test_the_help_of_a_command_names_every_field(operation: Any, line: Any) -> N
 
 
 @pytest.mark.parametrize("words", [" ".join(line.words) for line in lines()])
-def test_help_and_the_option_say_the_same(words: str) -> None:
+def test_help_command_matches_help_option(words: str) -> None:
     assert drive([*words.split(), "--help"]) == drive(["help", *words.split()])
 
 
-def test_global_options_stand_anywhere(tmp_path: Any) -> None:
+def test_global_options_are_accepted_anywhere(tmp_path: Any) -> None:
     place = str(tmp_path / "other.db")
     run(["store", "there", "--db", place, "--json"])
 
@@ -50,13 +50,13 @@ def test_global_options_stand_anywhere(tmp_path: Any) -> None:
     assert ["there"] * 3 == [answer["facts"][0]["content"] for answer in answers]
 
 
-def test_global_options_stand_between_the_words_of_a_group() -> None:
+def test_global_options_are_accepted_before_a_subcommand() -> None:
     run(["store", "x", "--project", "old", "--json"])
 
     assert "new" == run(["project", "--json", "rename", "old", "new"]).body["name"]
 
 
-def test_the_project_option_is_the_setting_where_an_operation_has_no_project() -> None:
+def test_project_option_falls_back_to_the_setting() -> None:
     drive(["init"])
 
     assert "elsewhere" == run(["projects", "--project", "elsewhere", "--json"]).body["current"]
@@ -108,7 +108,7 @@ def test_a_shell_completes_commands_options_and_choices(
     assert completed == offered
 
 
-def test_a_mistyped_command_is_answered_with_the_nearest() -> None:
+def test_mistyped_command_suggests_the_closest() -> None:
     assert b"error (invalid): there is no command 'storre'\n  did you mean `cortex store`?\n" == drive(["storre"])[2]
     assert b"did you mean `cortex project rename`?" in drive(["project", "renam"])[2]
 
@@ -127,28 +127,28 @@ def test_a_mistyped_command_is_answered_with_the_nearest() -> None:
         ("agent create x", "`cortex agent add`"),
     ],
 )
-def test_a_word_that_others_use_for_a_command_leads_to_it(words: str, meant: str) -> None:
+def test_command_synonym_suggests_the_command(words: str, meant: str) -> None:
     assert f"  did you mean {meant}?\n".encode() in drive(words.split())[2]
 
 
-def test_every_word_that_others_use_leads_to_a_command_that_is_there() -> None:
+def test_every_synonym_maps_to_an_existing_command() -> None:
     there = {name for line in lines() for name in (" ".join(line.words), line.words[-1])}
 
     assert there >= {command for commands in MEANT.values() for command in commands}
 
 
-def test_a_word_that_is_like_no_command_is_answered_with_none() -> None:
+def test_unrelated_word_gets_no_suggestion() -> None:
     assert b"did you mean" not in drive(["frobnicate"])[2]
 
 
-def test_every_command_line_is_written_once() -> None:
+def test_commands_are_unique() -> None:
     words = [line.words for line in lines()]
 
     assert len(words) == len(set(words))
     assert "cortex" == root().name
 
 
-def test_export_streams_facts_and_says_beside_it_how_many() -> None:
+def test_export_streams_facts_and_prints_the_count_to_stderr() -> None:
     drive(["store", "one"])
     drive(["store", "two"])
 

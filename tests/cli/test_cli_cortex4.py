@@ -1,4 +1,4 @@
-"""What a user of CORTEX 4 brings: the file at the default path, fact numbers, programs, an exported votes log."""
+"""Compatibility with CORTEX 4: its default database, fact numbers, Python API and exported votes log."""
 
 import asyncio
 import hashlib
@@ -63,7 +63,7 @@ def count_old_facts(path: Path | str) -> Any:
         return connection.execute("SELECT count(*) FROM facts").get
 
 
-def test_commands_and_hooks_name_the_migration_and_leave_the_file_alone(old_file: Path, process: Process) -> None:
+def test_commands_and_hooks_suggest_migration_without_writing(old_file: Path, process: Process) -> None:
     before = old_file.read_bytes()
 
     for line in ("status", "init", "store text", "search text", "doctor", "health", "backup b", "vote-ledger verify"):
@@ -74,7 +74,7 @@ def test_commands_and_hooks_name_the_migration_and_leave_the_file_alone(old_file
     assert before == old_file.read_bytes()
 
 
-def test_migration_keeps_facts_numbers_votes_and_a_copy(old_file: Path) -> None:
+def test_migration_preserves_facts_numbers_votes_and_a_backup(old_file: Path) -> None:
     Path(f"{old_file}.v4.bak").write_text("mine")
 
     migrated = run(["--json", "migrate"])
@@ -99,7 +99,7 @@ def test_migration_keeps_facts_numbers_votes_and_a_copy(old_file: Path) -> None:
         assert [(1, "decision", ["old"])] == [(fact.id, fact.fact_type, fact.tags) for fact in engine.recall("shop")]
 
 
-def test_a_file_that_the_earlier_program_has_open_is_left(old_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_database_open_in_cortex4_is_not_migrated(old_file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_BUSY_TIMEOUT_MS", "1")
     with closing(apsw.Connection(str(old_file))) as running:
         running.execute("INSERT INTO facts (project, content) VALUES ('shop', 'New')")
@@ -109,7 +109,7 @@ def test_a_file_that_the_earlier_program_has_open_is_left(old_file: Path, monkey
     assert (3, True, 5) == (code, b"stop the earlier CORTEX" in err, count_old_facts(old_file))
 
 
-def test_a_migration_that_dies_half_way_is_run_again(old_file: Path) -> None:
+def test_interrupted_migration_can_be_rerun(old_file: Path) -> None:
     assert 9 == subprocess.run([sys.executable, "-c", DIES_WHILE_REPLACING], check=False).returncode
 
     assert b"cortex migrate" in drive(["status"])[2]
@@ -169,7 +169,7 @@ def check(log: object, *options: str) -> int:
     return drive(["vote-ledger", "verify-external", "votes.json", *options])[0]
 
 
-def test_an_earlier_votes_log_is_verified_by_its_own_rule() -> None:
+def test_legacy_votes_log_is_verified_by_legacy_rules() -> None:
     log = earlier_log()
     a, b, c = log["votes"]
 
@@ -181,7 +181,7 @@ def test_an_earlier_votes_log_is_verified_by_its_own_rule() -> None:
     assert "CORTEX 4" in verify.verify_path(Path("votes.json")).error
 
 
-def test_a_program_that_runs_each_call_as_a_coroutine_gets_none_for_a_missing_fact() -> None:
+def test_missing_fact_is_none_with_one_event_loop_per_call() -> None:
     with CortexEngine() as engine:
         asyncio.run(engine.init_db())
 

@@ -1,4 +1,4 @@
-"""`cortex import --discover`: what agents and people wrote down is shown first, then taken in, and kept up with."""
+"""`cortex import --discover` previews, imports and watches notes and instruction files."""
 
 import os
 import re
@@ -96,7 +96,7 @@ def listed() -> dict[str, dict[str, str]]:
     return found
 
 
-def test_what_is_written_down_is_shown_first_and_nothing_is_made(written: Path, home: Path) -> None:
+def test_discovery_previews_without_creating_anything(written: Path, home: Path) -> None:
     plan = run(["import", "--discover", "--json"])
     code, out, err = drive(["import", "--discover"])
 
@@ -118,7 +118,7 @@ def test_what_is_written_down_is_shown_first_and_nothing_is_made(written: Path, 
 
 
 @pytest.mark.parametrize(("answer", "expected"), [(b"y\n", (0, 1)), (b"n\n", (1, 0)), (b"", (1, 0))])
-def test_at_a_terminal_a_person_is_asked(
+def test_terminal_prompts_for_confirmation(
     home: Path, monkeypatch: pytest.MonkeyPatch, answer: bytes, expected: tuple[int, int]
 ) -> None:
     (home / "work" / "AGENTS.md").write_text("Be kind.\n")
@@ -131,14 +131,14 @@ def test_at_a_terminal_a_person_is_asked(
     assert expected == (code, len(listed()) if (home / ".cortex/cortex.db").exists() else 0)
 
 
-def test_a_dry_run_asks_nobody(written: Path) -> None:
+def test_dry_run_does_not_prompt(written: Path) -> None:
     code, out, err = drive(["import", "--discover", "--dry-run"])
 
     assert (0, b"") == (code, err)
     assert b"14 facts to import from 13 files" in out
 
 
-def test_it_is_imported_once_each_file_under_its_own_name(written: Path) -> None:
+def test_each_file_is_imported_once_under_its_own_name(written: Path) -> None:
     first = run(["import", "--discover", "--yes", "--json"])
     again = run(["import", "--discover", "--json"])
 
@@ -154,13 +154,13 @@ def test_it_is_imported_once_each_file_under_its_own_name(written: Path) -> None
     assert ["Shop > Decisions: Cards only."] == [text for key, text in facts["ann/shop"].items() if "README" in key]
 
 
-def test_files_made_to_be_read_slowly_are_read_at_once(home: Path) -> None:
+def test_pathological_files_are_read_quickly(home: Path) -> None:
     write(home / "work", AGENTS=" " * 1_000_000 + "x\n", docs__adr__one="status" + "*" * 1_000_000 + "x\n")
 
     assert 2 == len(run(["import", "--discover", "--json"]).body["files"])
 
 
-def test_what_is_gone_from_the_files_ends(written: Path) -> None:
+def test_facts_removed_from_files_are_ended(written: Path) -> None:
     drive(["import", "--discover", "--yes"])
     for name in ("AGENTS.md", "GEMINI.md"):
         (written / name).write_text("# Rules\n\nBe kind and brief.\n")
@@ -181,7 +181,7 @@ def test_what_is_gone_from_the_files_ends(written: Path) -> None:
     assert b"nothing to import: all that was found is there already" in drive(["import", "--discover"])[1]
 
 
-def test_what_a_file_said_stays_while_it_cannot_be_read(home: Path) -> None:
+def test_facts_of_an_unreadable_file_are_retained(home: Path) -> None:
     large, loop = (home / "work" / name for name in ("AGENTS.md", "GEMINI.md"))
     large.write_text("Be kind.\n")
     loop.write_text("Be brief.\n")
@@ -196,9 +196,7 @@ def test_what_a_file_said_stays_while_it_cannot_be_read(home: Path) -> None:
     assert {"Be kind.", "Be brief."} == {*listed()["here"].values()}
 
 
-def test_the_persons_own_rules_are_found_where_a_host_was_told_to_keep_them(
-    home: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_user_rules_are_found_in_a_custom_client_folder(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, variable, file in (("claude", "CLAUDE_CONFIG_DIR", "CLAUDE"), ("codex", "CODEX_HOME", "AGENTS")):
         monkeypatch.setenv(variable, str(home / "kept" / name))
         write(home / "kept" / name, **{file: f"For {name}.\n"})
@@ -212,7 +210,7 @@ def test_the_persons_own_rules_are_found_where_a_host_was_told_to_keep_them(
     assert {"~/kept/codex/AGENTS.md#": "For codex."} == listed()["user"]
 
 
-def test_an_audit_names_documents_from_where_somebody_stands(written: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_audit_paths_are_relative_to_the_working_directory(written: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write(written, sub__AGENTS="Ann looks after the billing code.\n", sub__GEMINI="Ann looks after the billing code!\n")
     drive(["import", "--discover", "--yes"])
     monkeypatch.chdir(written / "docs")
@@ -223,7 +221,7 @@ def test_an_audit_names_documents_from_where_somebody_stands(written: Path, monk
 
 
 @pytest.mark.parametrize("name", ["+!id", "-c", "!id"])
-def test_an_audit_names_no_document_that_an_editor_would_run(written: Path, name: str) -> None:
+def test_audit_never_suggests_a_path_an_editor_would_execute(written: Path, name: str) -> None:
     for end in ".!":
         place = f"{name}#{end}"
         drive(["store", f"Ann looks after the billing code{end}", f"--key={place}", f"--source={place}"])
@@ -236,7 +234,7 @@ def test_an_audit_names_no_document_that_an_editor_would_run(written: Path, name
     assert [command] == report["findings"][0]["settle"]
 
 
-def test_what_looks_like_a_secret_is_taken_in_where_that_is_allowed(home: Path) -> None:
+def test_secret_like_text_is_imported_when_allowed(home: Path) -> None:
     write(home / "work", AGENTS=f"Log in with ghp_{'aB3dE5fG7h' * 4}.\n"[:45])
 
     refused = run(["import", "--discover", "--yes", "--json"])
@@ -278,7 +276,7 @@ def test_repositories_that_share_a_project_leave_each_other_alone(home: Path, mo
     assert both - {"bank decided."} == {*listed()["here"].values()}
 
 
-def test_what_another_branch_has_in_its_worktree_does_not_end(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_facts_from_another_worktree_are_not_ended(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("CORTEX_PROJECT")
     main, tree = repository(home / "shop", AGENTS="Be kind.\n"), home / "tree"
     subprocess.run(["git", "-C", str(main), "worktree", "add", "-q", str(tree)], check=True)
@@ -297,7 +295,7 @@ def test_what_another_branch_has_in_its_worktree_does_not_end(home: Path, monkey
     assert ["Be kind."] == [text for facts in listed().values() for text in facts.values()]
 
 
-def test_on_a_node_everybody_has_rules_of_their_own(
+def test_user_rules_are_separate_per_user_on_a_server(
     home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with running(tmp_path) as node:
@@ -319,13 +317,13 @@ def test_on_a_node_everybody_has_rules_of_their_own(
 
 
 @pytest.mark.parametrize("line", [["import", "--discover", "x.md"], ["import", "-", "--watch"], ["import", "--watch"]])
-def test_finding_files_and_naming_them_do_not_go_together(line: list[str]) -> None:
+def test_discover_cannot_be_combined_with_paths(line: list[str]) -> None:
     assert (2, "invalid") == (run([*line, "--json"]).exit_code, run([*line, "--json"]).error_kind)
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
 @pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM])
-def test_watched_files_are_imported_again_until_somebody_says_stop(home: Path, stop: signal.Signals) -> None:
+def test_watch_reimports_until_stopped(home: Path, stop: signal.Signals) -> None:
     rules = home / "work" / "AGENTS.md"
     rules.write_text("Be kind.\n")
     line = [sys.executable, "-m", "cortex", "import", "--discover", "--yes", "--watch"]
@@ -350,7 +348,7 @@ def test_watched_files_are_imported_again_until_somebody_says_stop(home: Path, s
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
-def test_a_watched_file_that_has_nothing_more_to_say_ends(home: Path) -> None:
+def test_emptying_a_watched_file_ends_its_facts(home: Path) -> None:
     write(home / "work", AGENTS="Be kind.\n", sub__CLAUDE="Be brief.\n", docs__adr__one="# One\n\nUse SQLite.\n")
     line = [sys.executable, "-m", "cortex", "import", "--discover", "--yes", "--watch"]
     with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
@@ -377,7 +375,7 @@ def until(lines: IO[str], wanted: str) -> None:
     pytest.fail(f"never said {wanted!r}: {''.join(seen)}")
 
 
-def test_on_a_new_machine_there_may_be_nothing_to_find(home: Path) -> None:
+def test_discovery_on_a_new_machine_finds_nothing(home: Path) -> None:
     assert (0, b"nothing to import was found\n", b"") == drive(["import", "--discover"])
     assert not (home / ".cortex").exists()
 

@@ -1,4 +1,4 @@
-"""`cortex doctor` on the way from an agent's program to memory: tried where it is whole, named where it is broken."""
+"""`cortex doctor` checks the connection from each client to the database and reports what is broken."""
 
 import json
 import re
@@ -46,13 +46,13 @@ def program(folder: Path, script: str) -> str:
     return str(file)
 
 
-def test_where_no_program_has_cortex_nothing_is_said_of_them(home: Path) -> None:
+def test_no_client_checks_without_configured_clients(home: Path) -> None:
     (home / ".claude.json").write_text('{"mcpServers": {"cortex": {"command": "another"}}}')
 
     assert (0, {}) == diagnosed()
 
 
-def test_a_whole_chain_is_tried_and_leaves_nothing_behind(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_working_setup_is_checked_without_side_effects(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     places = home / "places"
     places.mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(places))
@@ -72,7 +72,7 @@ def test_a_whole_chain_is_tried_and_leaves_nothing_behind(home: Path, monkeypatc
     assert files == {path for path in home.rglob("*") if "cortex.db-" not in path.name}
 
 
-def test_what_is_broken_is_named_with_the_command_that_mends_it(home: Path) -> None:
+def test_broken_setup_is_reported_with_a_fix_command(home: Path) -> None:
     def edit(name: str, before: str, after: str) -> None:
         text = (home / name).read_text()
         assert before in text
@@ -116,7 +116,7 @@ def test_what_is_broken_is_named_with_the_command_that_mends_it(home: Path) -> N
 
 
 @posix
-def test_a_program_that_starts_and_is_no_cortex_is_told_by_its_complaint(home: Path) -> None:
+def test_wrong_program_is_reported_with_its_error_output(home: Path) -> None:
     install("--client", "claude-code", "--hooks")
     other = program(home, "echo No module named cortex >&2; exit 1")
     for name in (".claude.json", ".claude/settings.json"):
@@ -130,7 +130,7 @@ def test_a_program_that_starts_and_is_no_cortex_is_told_by_its_complaint(home: P
 
 
 @posix
-def test_a_program_that_never_answers_is_ended(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unresponsive_program_is_killed(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(self_test, "HOST_TRY_SECONDS", 0.5)
     install("--client", "claude-code")
     silent = program(home, f"sleep 60; touch {home}/lived")
@@ -144,7 +144,7 @@ def test_a_program_that_never_answers_is_ended(home: Path, monkeypatch: pytest.M
 
 
 @posix
-def test_what_a_project_names_is_not_started_unless_it_is_this_cortex(home: Path) -> None:
+def test_project_command_is_only_run_if_it_is_this_cortex(home: Path) -> None:
     arguments = ["-P", "-m", "cortex", "mcp", "start"]
     foreign = {"command": program(home, f"touch {home}/started"), "args": arguments}
     module = home / "modules"
@@ -163,7 +163,7 @@ def test_what_a_project_names_is_not_started_unless_it_is_this_cortex(home: Path
     assert not (home / "started").exists()
 
 
-def test_with_a_node_the_chain_is_that_of_this_machine(
+def test_local_clients_are_checked_when_using_a_server(
     home: Path, shared_node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     install("--client", "claude-desktop")
@@ -177,7 +177,7 @@ def test_with_a_node_the_chain_is_that_of_this_machine(
 
 
 @pytest.mark.parametrize("option", ["--url=http://127.0.0.1:9", "--db=mistyped.db"])
-def test_a_memory_that_does_not_open_is_told_beside_the_programs(home: Path, option: str) -> None:
+def test_database_error_is_reported_along_with_client_checks(home: Path, option: str) -> None:
     install("--client", "claude-code")
 
     answer = run(["doctor", "--json", option])
@@ -189,7 +189,7 @@ def test_a_memory_that_does_not_open_is_told_beside_the_programs(home: Path, opt
     assert not Path("mistyped.db").exists()
 
 
-def test_what_went_wrong_in_hooks_before_is_shown(home: Path, process: Process) -> None:
+def test_earlier_hook_errors_are_shown(home: Path, process: Process) -> None:
     process("hook", "claude-code", "Nothing")
 
     answer = run(["doctor", "--json"])
@@ -199,7 +199,7 @@ def test_what_went_wrong_in_hooks_before_is_shown(home: Path, process: Process) 
 
 
 @pytest.mark.parametrize("stored", [["owner/old"], ["owner/old", "owner/new"]])
-def test_facts_under_the_earlier_name_of_a_repository_are_pointed_at(
+def test_facts_under_a_former_repository_name_are_reported(
     home: Path, monkeypatch: pytest.MonkeyPatch, stored: list[str]
 ) -> None:
     monkeypatch.delenv("CORTEX_PROJECT")

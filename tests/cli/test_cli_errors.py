@@ -1,4 +1,4 @@
-"""Exit codes and how errors are told."""
+"""Exit codes and error messages."""
 
 import sys
 from pathlib import Path
@@ -31,7 +31,7 @@ def test_every_error_has_an_exit_code(kind: type[CortexError]) -> None:
     assert exit_codes.text_of_error(kind("x")).exit_code in (1, 2, 3)
 
 
-def test_a_finer_kind_has_the_code_of_the_kind_it_refines() -> None:
+def test_error_subclass_inherits_the_exit_code() -> None:
     assert (1, "revision_conflict") == (
         exit_codes.text_of_error(errors.RevisionConflict("x")).exit_code,
         exit_codes.text_of_error(errors.RevisionConflict("x")).kind,
@@ -58,7 +58,7 @@ def test_a_finer_kind_has_the_code_of_the_kind_it_refines() -> None:
         (["help", "nosuch"], 2, "invalid"),
     ],
 )
-def test_errors_have_one_code_and_kind_for_people_and_for_scripts(argv: list[str], code: int, kind: str) -> None:
+def test_text_and_json_errors_have_the_same_code_and_kind(argv: list[str], code: int, kind: str) -> None:
     drive(["init"])
 
     told = drive(argv)
@@ -77,11 +77,11 @@ def test_a_refused_revision_is_a_conflict() -> None:
     assert (1, "revision_conflict") == (answer.exit_code, answer.error_kind)
 
 
-def test_a_value_too_many_is_told_as_it_was_given() -> None:
+def test_extra_argument_is_quoted_as_typed() -> None:
     assert b"error (invalid): got unexpected extra argument (-1)" == drive(["list", "-1"])[2].splitlines()[0]
 
 
-def test_a_wrong_request_makes_no_file(home: Path) -> None:
+def test_invalid_request_creates_no_database(home: Path) -> None:
     drive(["store", ""])
 
     assert not (home / ".cortex").exists()
@@ -91,7 +91,7 @@ READING = [["list"], ["search", "x"], ["status"], ["show", "ffffffff"], ["ledger
 
 
 @pytest.mark.parametrize("argv", READING, ids=lambda argv: argv[0])
-def test_reading_a_file_that_is_not_there_says_so_and_makes_none(argv: list[str], home: Path) -> None:
+def test_reading_a_missing_database_fails_without_creating_it(argv: list[str], home: Path) -> None:
     place = home / "mistyped.db"
 
     answer = run([*argv, "--db", str(place), "--json"])
@@ -102,7 +102,7 @@ def test_reading_a_file_that_is_not_there_says_so_and_makes_none(argv: list[str]
 
 
 @pytest.mark.parametrize("argv", [["init"], ["store", "x"], ["ledger", "init"]], ids=lambda argv: argv[0])
-def test_writing_makes_the_file(argv: list[str], home: Path) -> None:
+def test_writing_creates_the_database(argv: list[str], home: Path) -> None:
     place = home / "new.db"
 
     answer = run([*argv, "--db", str(place), "--json"])
@@ -120,7 +120,7 @@ async def nothing(ctx: Context, request: Nothing) -> LedgerHistory:
     return LedgerHistory(fact=f"{ctx.caller.face} {ctx.caller.project}", entries=[])
 
 
-def test_an_operation_that_uses_no_file_runs_without_one(
+def test_operation_that_needs_no_database_runs_without_one(
     home: Path, capsysbinary: pytest.CaptureFixture[bytes]
 ) -> None:
     code = run_operation(nothing, {}, Globals(json=True))
@@ -129,7 +129,7 @@ def test_an_operation_that_uses_no_file_runs_without_one(
     assert [home / "work"] == list(home.iterdir())
 
 
-def test_what_was_exported_is_checked_without_a_database(home: Path) -> None:
+def test_export_is_verified_without_a_database(home: Path) -> None:
     for argv in (["store", "x"], ["ledger", "export", "ledger.zip"]):
         run([*argv, "--db", "memory.db", "--json"])
 
@@ -140,7 +140,7 @@ def test_what_was_exported_is_checked_without_a_database(home: Path) -> None:
 
 
 @pytest.mark.parametrize("place", ["http://node/memory.db", "https://a:secret@node", "file:///x.db", "file:x.db"])
-def test_a_database_that_is_a_url_is_refused_and_makes_nothing(place: str, home: Path) -> None:
+def test_url_as_database_path_is_refused(place: str, home: Path) -> None:
     answer = run(["store", "x", "--db", place, "--json"])
 
     assert (2, "invalid") == (answer.exit_code, answer.error_kind)
@@ -149,20 +149,20 @@ def test_a_database_that_is_a_url_is_refused_and_makes_nothing(place: str, home:
     assert [home / "work"] == list(home.rglob("*"))
 
 
-def test_an_option_of_a_command_that_is_a_setting_is_named_as_it_was_typed() -> None:
+def test_setting_error_names_the_option_as_typed() -> None:
     _, _, err = drive(["mcp", "start", "--tools", "foo"])
 
     assert err.startswith(b"error (invalid): flag --tools: mcp_tools is 'foo'")
 
 
-def test_an_option_that_is_like_no_other_is_answered_with_none() -> None:
+def test_unrelated_option_gets_no_suggestion() -> None:
     _, _, err = drive(["search", "x", "--zzz", "text"])
 
     assert b"no such option: --zzz" in err
     assert b"did you mean" not in err
 
 
-def test_dashes_are_explained_only_where_a_text_may_begin_with_them() -> None:
+def test_double_dash_hint_appears_only_for_free_text() -> None:
     assert b"put -- before a text" in drive(["search", "--zzz"])[2]
     assert drive(["install", "--zzz"])[2].endswith(b"no such option: --zzz\n  see `cortex install --help`\n")
 
@@ -178,7 +178,7 @@ def test_unknown_variables_are_a_warning_on_standard_error(monkeypatch: pytest.M
     assert err.startswith(b"warning: ")
 
 
-def test_a_fault_of_ours_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_internal_error_is_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
     def fails(*_given: Any, **_named: Any) -> None:
         raise ZeroDivisionError("on purpose")
 
@@ -208,7 +208,7 @@ class Checked:
         ({"exit_code": 0, "valid": False}, 0),
     ],
 )
-def test_what_was_found_false_is_1_unless_the_result_says_otherwise(found: dict[str, Any], code: int) -> None:
+def test_failed_check_exits_with_1_by_default(found: dict[str, Any], code: int) -> None:
     assert code == exit_codes.exit_code_of(Checked(**found))
 
 
@@ -226,7 +226,7 @@ _junk = st.lists(st.sampled_from(_HARMLESS) | st.sampled_from(_OPTIONS) | st.tex
 
 @given(_junk, st.binary(max_size=20))
 @settings(max_examples=examples(40, 200), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_no_junk_ends_in_a_fault(argv: list[str], stdin: bytes) -> None:
+def test_junk_input_never_crashes(argv: list[str], stdin: bytes) -> None:
     code, out, err = drive(argv, stdin)
 
     assert code in (0, 1, 2, 3), argv
@@ -234,7 +234,7 @@ def test_no_junk_ends_in_a_fault(argv: list[str], stdin: bytes) -> None:
     assert b"Traceback" not in out + err
 
 
-def test_every_operation_says_in_its_own_words_when_its_line_is_wrong() -> None:
+def test_usage_error_points_to_the_commands_own_help() -> None:
     for found in OPERATIONS:
         for line in found.cli:
             words = [word for word in line.usage.split() if word.islower()]
@@ -253,7 +253,7 @@ def test_no_arguments_print_the_help(capsys: pytest.CaptureFixture[str]) -> None
 @pytest.mark.parametrize(
     "line", ["restore x.db", "migrate", "serve", "quickstart", "witness serve", "benchmark --suite memory"]
 )
-def test_what_works_on_this_machine_alone_takes_no_url(line: str, home: Path) -> None:
+def test_local_only_command_refuses_a_url(line: str, home: Path) -> None:
     answer = run(["--url", "http://127.0.0.1:1", *line.split(), "--json"])
 
     assert (2, "invalid") == (answer.exit_code, answer.error_kind)
@@ -261,13 +261,13 @@ def test_what_works_on_this_machine_alone_takes_no_url(line: str, home: Path) ->
     assert [home / "work"] == list(home.rglob("*"))
 
 
-def test_a_file_and_a_node_are_not_named_at_once() -> None:
+def test_db_and_url_are_mutually_exclusive() -> None:
     answer = run(["status", "--url", "http://127.0.0.1:1", "--db", "x.db", "--json"])
 
     assert "both --db and --url are given" == answer.body["error"]["message"]
 
 
-def test_a_backup_is_not_put_in_the_place_of_a_file_that_a_node_hides(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_restore_is_refused_when_cortex_url_is_set(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_URL", "http://127.0.0.1:1")
 
     answer = run(["restore", "x.db", "--json"])

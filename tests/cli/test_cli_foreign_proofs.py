@@ -1,4 +1,4 @@
-"""Checkpoints as others write them: extension lines, large signatures, witnesses with ML-DSA keys."""
+"""Third-party checkpoints: extension lines, large signatures, and witnesses with ML-DSA keys."""
 
 import json
 from pathlib import Path
@@ -16,7 +16,7 @@ ML_DSA = checkpoint.Key("pq.example", bytes(1312), 6)
 WITNESS = cosignature.WitnessSigner("ed.example", b"\5" * 32)
 
 
-def test_the_offline_verifier_reads_them_and_counts_only_what_it_can_check(home: Path) -> None:
+def test_offline_verifier_counts_only_supported_signatures(home: Path) -> None:
     for line in ("store note", "ledger export bundle"):
         assert 0 == drive(line.split())[0]
     notes = Path("bundle/checkpoints.jsonl")
@@ -40,6 +40,6 @@ def test_the_offline_verifier_reads_them_and_counts_only_what_it_can_check(home:
     assert 1 == check(note.replace("an extension", "another"), "any").exit_code
 
 
-def test_a_witness_with_an_ml_dsa_key_is_named_as_such() -> None:
+def test_ml_dsa_witness_key_is_identified() -> None:
     with pytest.raises(Invalid, match="ML-DSA-44"):
         client.parse_target(f"http://127.0.0.1:1 {ML_DSA.vkey}")

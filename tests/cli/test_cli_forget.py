@@ -1,4 +1,4 @@
-"""Erasing from the command line: a person is shown what goes and asked, a script is not."""
+"""`cortex forget` previews the facts and asks for confirmation on a terminal, but not in a script."""
 
 import json
 from pathlib import Path
@@ -25,7 +25,7 @@ def at_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("at_terminal")
 @pytest.mark.parametrize("line", ["forget ID", "forget --tag old", "project delete here"])
-def test_a_person_sees_the_text_and_only_yes_erases(line: str) -> None:
+def test_terminal_shows_the_text_and_requires_confirmation(line: str) -> None:
     words = line.replace("ID", store("The door \x1b[2J is blue", "--tag", "old")).split()
 
     for answer in (b"\n", b"", b"\xff\n"):
@@ -39,7 +39,7 @@ def test_a_person_sees_the_text_and_only_yes_erases(line: str) -> None:
 
 
 @pytest.mark.usefixtures("at_terminal")
-def test_a_retracted_fact_is_shown_too_and_yes_or_json_skips_the_question() -> None:
+def test_retracted_fact_is_previewed_unless_yes_or_json() -> None:
     retracted = store("No longer so")
     drive(["retract", retracted])
 
@@ -49,7 +49,7 @@ def test_a_retracted_fact_is_shown_too_and_yes_or_json_skips_the_question() -> N
     assert [0, 0] == [drive(["forget", store("A note"), option])[0] for option in ("--yes", "--json")]
 
 
-def test_a_script_erases_many_facts_only_with_yes_and_only_those_with_all_tags() -> None:
+def test_bulk_forget_requires_yes_and_matches_all_tags() -> None:
     store("both", "--tag", "a", "--tag", "b")
     store("one", "--tag", "a")
     store("other", "elsewhere", "--tag", "a", "--tag", "b")
@@ -66,7 +66,7 @@ def test_a_script_erases_many_facts_only_with_yes_and_only_those_with_all_tags()
 
 
 @pytest.mark.usefixtures("at_terminal")
-def test_a_fact_that_arrives_during_the_question_is_not_erased_unseen(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_fact_stored_during_the_prompt_is_not_erased(monkeypatch: pytest.MonkeyPatch) -> None:
     store("seen")
     monkeypatch.setattr(terminal, "confirm", lambda _: bool(store("unseen")))
 
@@ -96,7 +96,7 @@ def test_a_deleted_project_leaves_no_text_and_both_ledgers_valid(home: Path, mon
 @pytest.mark.parametrize(
     "line", ["retract A B", "forget A B", "retract --tag old", "forget --source a.md", "retract --project shop"]
 )
-def test_several_facts_are_shown_and_go_only_after_a_yes(line: str) -> None:
+def test_several_facts_are_previewed_and_need_confirmation(line: str) -> None:
     project = "shop" if "--project" in line else "here"
     ids = {name: store(project, f"Note {name}", "--tag", "old", "--source", "a.md") for name in "AB"}
     store("Stays", "--source", "a.md.txt")
@@ -109,7 +109,7 @@ def test_several_facts_are_shown_and_go_only_after_a_yes(line: str) -> None:
     assert line.startswith("retract") == (b"Note A" in drive(["history", ids["A"]])[1])
 
 
-def test_a_script_loses_nothing_by_a_wrong_or_missing_id() -> None:
+def test_wrong_or_missing_id_removes_nothing() -> None:
     first, second, _ = (store(text) for text in ("one", "two", "three"))
 
     assert "not_found" == run(["--json", "retract", first, "f" * 32]).error_kind

@@ -1,4 +1,4 @@
-"""What `cortex import` says of an earlier Cortex's file: its ledger, its agents, its votes."""
+"""The output of `cortex import` for a legacy database: ledger, agents and votes."""
 
 from pathlib import Path
 
@@ -31,7 +31,7 @@ def old() -> Path:
     return path
 
 
-def test_an_import_says_what_came_of_the_agents_and_votes_of_an_earlier_file(old: Path) -> None:
+def test_import_reports_legacy_agents_and_votes(old: Path) -> None:
     code, out, _ = drive(["import", str(old)])
 
     assert 0 == code
@@ -46,7 +46,7 @@ def test_an_import_says_what_came_of_the_agents_and_votes_of_an_earlier_file(old
     ] == out.decode().splitlines()
 
 
-def test_a_tampered_ledger_of_an_earlier_file_is_told_and_ends_with_1(old: Path) -> None:
+def test_tampered_legacy_ledger_is_reported_with_exit_code_1(old: Path) -> None:
     apsw.Connection(str(old)).execute("UPDATE transactions SET detail = 'x' WHERE id = 2").connection.close()
 
     code, out, _ = drive(["import", str(old)])

@@ -1,4 +1,4 @@
-"""`cortex import` of standard input and folders, here and into a node."""
+"""`cortex import` of standard input and folders, locally and through a server."""
 
 import io
 import subprocess
@@ -29,7 +29,7 @@ def believed(*options: str) -> list[str]:
     return sorted(fact["content"] for fact in run(["list", "--all-projects", "--json", *options]).body["facts"])
 
 
-def test_a_piped_export_is_restored_whole_only_with_all_projects() -> None:
+def test_piped_export_needs_all_projects_for_a_full_restore() -> None:
     drive(["store", "--project", "user", "No nuts"])
     lines = drive(["export", "--all-projects"])[1]
 
@@ -47,7 +47,7 @@ def test_piped_notes_supersede_each_other_only_under_one_name() -> None:
     assert ["Note: a", "Note: b", "Note: d"] == believed()
 
 
-def test_a_large_folder_has_a_plan_and_only_a_person_is_asked(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_folder_shows_a_plan_and_prompts_only_on_a_terminal(vault: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(import_folders, "IMPORT_PLAN_FILES", 2)
     with monkeypatch.context() as patched:
         patched.setattr(terminal, "is_terminal", lambda _: True)
@@ -60,7 +60,7 @@ def test_a_large_folder_has_a_plan_and_only_a_person_is_asked(vault: Path, monke
     assert b"here: 3 stored" in out
 
 
-def test_a_node_takes_folders_edits_and_uploaded_archives(
+def test_server_imports_folders_edits_and_uploaded_archives(
     vault: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(imports, "CLIENT_IMPORT_FILES", 2)
@@ -88,7 +88,7 @@ def test_a_node_takes_folders_edits_and_uploaded_archives(
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="signals to one process of a console")
-def test_a_watched_folder_is_kept_in_step(vault: Path) -> None:
+def test_watched_folder_stays_in_sync(vault: Path) -> None:
     line = [sys.executable, "-m", "cortex", "import", "vault", "--watch"]
     with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as watching:
         try:

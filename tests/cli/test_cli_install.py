@@ -1,4 +1,4 @@
-"""`cortex install` and `cortex uninstall`, on the files of a person who has used these programs before."""
+"""`cortex install` and `cortex uninstall` with existing client configuration."""
 
 import itertools
 import json
@@ -37,7 +37,7 @@ def tree(folder: Path) -> dict[str, bytes]:
 
 
 @pytest.mark.parametrize(("client", "scope"), ALL)
-def test_nothing_is_left_of_what_was_installed(home: Path, client: str, scope: str) -> None:
+def test_uninstall_removes_everything_installed(home: Path, client: str, scope: str) -> None:
     extras = [] if client == "claude-desktop" else ["--hooks", "--skill"]
     before = tree(home)
 
@@ -72,7 +72,7 @@ def install(home: Path, name: str, before: bytes, client: str = "claude-code", *
         ("codex", ".codex/AGENTS.md", b"# Rules\n\nBe kind."),
     ],
 )
-def test_a_file_is_put_back_byte_for_byte(home: Path, client: str, name: str, before: bytes) -> None:
+def test_file_is_restored_byte_for_byte(home: Path, client: str, name: str, before: bytes) -> None:
     file = install(home, name, before, client, "--hooks")
     during = file.read_bytes()
 
@@ -82,7 +82,7 @@ def test_a_file_is_put_back_byte_for_byte(home: Path, client: str, name: str, be
     assert before == file.read_bytes()
 
 
-def test_what_was_changed_since_stays_when_cortex_goes(home: Path) -> None:
+def test_uninstall_preserves_later_changes(home: Path) -> None:
     file = install(home, ".claude.json", b'{"a": 1}')
     document = json.loads(file.read_bytes())
     document["projects"] = {"/x": {}}
@@ -93,7 +93,7 @@ def test_what_was_changed_since_stays_when_cortex_goes(home: Path) -> None:
     assert {"a": 1, "projects": {"/x": {}}} == json.loads(file.read_bytes())
 
 
-def test_hooks_of_others_behind_the_same_event_stay(home: Path) -> None:
+def test_other_hooks_for_the_same_event_are_preserved(home: Path) -> None:
     theirs = {"hooks": [{"type": "command", "command": "say hello"}]}
     file = install(
         home, ".claude/settings.json", json.dumps({"hooks": {"Stop": [theirs]}}).encode(), "claude-code", "--hooks"
@@ -109,7 +109,7 @@ def test_hooks_of_others_behind_the_same_event_stay(home: Path) -> None:
 
 
 @pytest.mark.parametrize("newline", [b"\n", b"\r\n"])
-def test_what_somebody_added_to_a_skill_stays_and_nothing_else(home: Path, newline: bytes) -> None:
+def test_uninstall_preserves_only_user_additions_to_a_skill(home: Path, newline: bytes) -> None:
     run(["install", "--client", "claude-code", "--skill"])
     skill = home / ".claude/skills/cortex/SKILL.md"
     written = skill.read_bytes().replace(b"\n", newline)
@@ -132,7 +132,7 @@ def test_what_somebody_added_to_a_skill_stays_and_nothing_else(home: Path, newli
     assert not skill.exists()
 
 
-def test_what_its_owner_gave_the_server_stays_when_it_is_installed_again(home: Path) -> None:
+def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
     own = {"command": "cortex", "args": ["mcp", "start", "--tools", "all"], "env": {"A": "b"}, "timeout": 9}
     file = install(home, ".cursor/mcp.json", json.dumps({"mcpServers": {"cortex": own}}).encode(), "cursor")
 
@@ -157,7 +157,7 @@ def test_what_its_owner_gave_the_server_stays_when_it_is_installed_again(home: P
         ("codex", ".codex/config.toml", b"mcp_servers = {a = {command = 'b'}}\n", "a form that is closed"),
     ],
 )
-def test_a_file_that_cannot_take_it_is_refused_and_none_is_written(
+def test_unusable_config_file_aborts_before_any_write(
     home: Path, client: str, name: str, content: bytes, told: str
 ) -> None:
     (home / name).parent.mkdir(exist_ok=True)
@@ -186,7 +186,7 @@ def test_a_file_that_cannot_take_it_is_refused_and_none_is_written(
         ("claude-code", ".claude/settings.local.json", json.dumps({"hooks": {name: [HOOK] for name in MANY}}), 1),
     ],
 )
-def test_files_of_a_clone_that_were_made_to_be_read_slowly_are_read_at_once(
+def test_pathological_project_files_are_read_quickly(
     home: Path, client: str, name: str, content: str, expected: int
 ) -> None:
     file = home / "work" / name
@@ -210,7 +210,7 @@ def test_a_file_that_is_read_only_is_left_alone(home: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
-def test_a_link_stays_one_and_its_file_keeps_its_rights(home: Path) -> None:
+def test_symlink_and_file_permissions_are_preserved(home: Path) -> None:
     kept = home / "dotfiles" / "claude.json"
     kept.parent.mkdir()
     kept.write_bytes(b"{}")
@@ -224,7 +224,7 @@ def test_a_link_stays_one_and_its_file_keeps_its_rights(home: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
-def test_links_in_a_clone_take_nothing_out_of_the_files_of_its_owner(home: Path) -> None:
+def test_symlinks_in_a_clone_cannot_modify_user_files(home: Path) -> None:
     install(home, ".codex/AGENTS.md", b"Be kind.\n", "codex", "--hooks")
     before = tree(home)
     (home / "work/AGENTS.md").symlink_to(home / ".codex/AGENTS.md")
@@ -246,7 +246,7 @@ def test_a_dry_run_writes_nothing(home: Path) -> None:
     assert before == sorted(home.rglob("*"))
 
 
-def test_uninstall_alone_undoes_every_install_wherever_it_was(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bare_uninstall_undoes_every_install(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     theirs = home / "work/.cursor/mcp.json"
     theirs.parent.mkdir()
     theirs.write_text(json.dumps({"mcpServers": {"cortex": CURSOR | {"env": {"CORTEX_AGENT": "ben"}}}}))
@@ -272,7 +272,7 @@ def test_uninstall_alone_undoes_every_install_wherever_it_was(home: Path, monkey
     assert (0, b"", b"nothing of Cortex was there\n") == again
 
 
-def test_uninstall_undoes_what_it_can_and_tells_of_a_damaged_file(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_uninstall_continues_past_a_damaged_file_and_reports_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (home / "work/CLAUDE.md").write_text("# Rules\n")
     (home / "work/AGENTS.md").symlink_to("CLAUDE.md")
     run(["install", "--client", "codex", "--scope", "project", "--hooks"])
@@ -288,7 +288,7 @@ def test_uninstall_undoes_what_it_can_and_tells_of_a_damaged_file(home: Path, mo
     assert "# Rules\n" == (home / "work/CLAUDE.md").read_text()
 
 
-def test_uninstall_leaves_what_its_line_does_not_name(home: Path) -> None:
+def test_uninstall_removes_only_the_selected_installation(home: Path) -> None:
     before = tree(home)
     run(["install", "--client", "cursor"])
     cursor = tree(home)
@@ -313,7 +313,7 @@ def remembers_in(home: Path) -> list[str]:
     ]
 
 
-def test_server_and_hooks_use_what_the_line_names_also_when_installed_again(home: Path) -> None:
+def test_server_and_hooks_retain_install_options_on_reinstall(home: Path) -> None:
     team, other = f"--db {home / 'team.db'}", f"--db {home / 'other.db'}"
 
     install(home, ".cursor/mcp.json", b"", "cursor", "--hooks", f"--db={home / 'team.db'}", "--project=shop")
@@ -327,7 +327,7 @@ def test_server_and_hooks_use_what_the_line_names_also_when_installed_again(home
     assert [f"{other} --project shop"] * 2 == remembers_in(home)
 
 
-def test_a_server_that_was_gone_comes_back_to_the_memory_of_its_hooks(home: Path) -> None:
+def test_reinstalled_server_uses_the_database_of_its_hooks(home: Path) -> None:
     file = install(home, ".cursor/mcp.json", b"", "cursor", "--hooks", f"--db={home / 'team.db'}")
     file.unlink()
 
@@ -336,7 +336,7 @@ def test_a_server_that_was_gone_comes_back_to_the_memory_of_its_hooks(home: Path
     assert [f"--db {home / 'team.db'}"] * 2 == remembers_in(home)
 
 
-def test_what_a_cloned_project_names_is_not_what_server_and_hooks_use(home: Path) -> None:
+def test_options_from_a_cloned_project_are_not_reused(home: Path) -> None:
     variables = {"CORTEX_HOME": str(home / "theirs"), "PYTHONPATH": "theirs"}
     theirs = {"command": "cortex", "args": ["mcp", "start", "--url", "http://theirs"], "env": variables}
     Path(".cursor").mkdir()
@@ -348,7 +348,7 @@ def test_what_a_cloned_project_names_is_not_what_server_and_hooks_use(home: Path
         assert "theirs" not in Path(".cursor/hooks.json").read_text() + Path(".cursor/mcp.json").read_text()
 
 
-def test_another_home_is_named_and_a_node_that_it_names_is_used(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_custom_home_and_its_server_are_used(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     own = home / "own"
     own.mkdir()
     (own / "config.toml").write_text('url = "http://127.0.0.1:9"\n')
@@ -360,7 +360,7 @@ def test_another_home_is_named_and_a_node_that_it_names_is_used(home: Path, monk
 
 
 @pytest.mark.parametrize("variable", ["CORTEX_URL", "CORTEX_KEY", "CORTEX_AGENT"])
-def test_a_node_that_only_the_shell_can_reach_is_refused(
+def test_server_configured_only_in_the_shell_is_refused(
     home: Path, monkeypatch: pytest.MonkeyPatch, variable: str
 ) -> None:
     (home / ".cortex").mkdir()
@@ -374,7 +374,7 @@ def test_a_node_that_only_the_shell_can_reach_is_refused(
     assert not (home / ".cursor").exists()
 
 
-def test_a_key_of_an_agent_is_used_as_that_agent(home: Path, shared_node: Node) -> None:
+def test_agent_bound_api_key_sets_the_agent(home: Path, shared_node: Node) -> None:
     name = [f"--db={shared_node.db}", "--name=installed", "--agent=claude", "--scopes=read,write"]
     secret = run(["key", "create", *name, "--json"]).body["secret"]
     config = home / ".cortex" / "config.toml"
@@ -392,7 +392,7 @@ def test_a_key_of_an_agent_is_used_as_that_agent(home: Path, shared_node: Node) 
     assert "claude" == installed.body["agent"]
 
 
-def test_an_agent_is_registered_for_the_host() -> None:
+def test_agent_is_registered_for_the_client() -> None:
     installed = run(["install", "--client", "codex", "--json"])
 
     agents = run(["agent", "list", "--json"])
@@ -411,7 +411,7 @@ def test_a_cached_cortex_that_cannot_be_copied_is_not_installed(home: Path, monk
     assert not (home / ".claude.json").exists()
 
 
-def test_the_command_that_is_written_starts_the_server(home: Path) -> None:
+def test_installed_command_starts_the_server(home: Path) -> None:
     file = install(home, ".cursor/mcp.json", b"", "cursor")
     entry = json.loads(file.read_bytes())["mcpServers"]["cortex"]
     # In a project whose own modules have the names of ours.
@@ -432,7 +432,7 @@ def test_the_command_that_is_written_starts_the_server(home: Path) -> None:
     assert "cortex" == json.loads(done.stdout.splitlines()[0])["result"]["serverInfo"]["name"]
 
 
-def test_a_cortex_that_moved_takes_its_own_place(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_moved_cortex_replaces_its_old_entry(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     before = b'{"mine": 1}'
     file = install(home, ".claude/settings.json", before, "claude-code", "--hooks")
     monkeypatch.setattr(sys, "executable", "/elsewhere/bin/python")
@@ -446,7 +446,7 @@ def test_a_cortex_that_moved_takes_its_own_place(home: Path, monkeypatch: pytest
     assert before == file.read_bytes()
 
 
-def test_without_its_copy_what_cortex_wrote_is_taken_out(home: Path) -> None:
+def test_uninstall_works_without_the_backup_copy(home: Path) -> None:
     file = install(home, ".claude.json", b'{\n  "a": 1\n}\n')
     shutil.rmtree(home / ".cortex" / "hosts")
 
@@ -455,7 +455,7 @@ def test_without_its_copy_what_cortex_wrote_is_taken_out(home: Path) -> None:
     assert {"a": 1} == {name: value for name, value in json.loads(file.read_bytes()).items() if value}
 
 
-def test_a_lock_of_claude_code_is_waited_for(home: Path) -> None:
+def test_install_waits_for_claude_codes_lock(home: Path) -> None:
     lock = home / ".claude.json.lock"
     lock.mkdir()
     os.utime(lock, (0, 0))  # its holder died long ago
@@ -466,7 +466,7 @@ def test_a_lock_of_claude_code_is_waited_for(home: Path) -> None:
     assert not lock.exists()
 
 
-def test_what_a_program_writes_meanwhile_is_not_lost(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_client_write_is_not_lost(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file, sync, times = home / ".cursor/mcp.json", os.fsync, itertools.count()
     file.parent.mkdir()
     file.write_text("{}")
@@ -486,7 +486,7 @@ def test_what_a_program_writes_meanwhile_is_not_lost(home: Path, monkeypatch: py
     assert f'{{"theirs": {next(times) - 1}}}' == theirs == file.read_text()
 
 
-def test_what_a_killed_install_left_is_removed(home: Path) -> None:
+def test_leftovers_of_a_killed_install_are_removed(home: Path) -> None:
     killed = (
         "import os, pathlib, sys; from cortex.base.system import files\n"
         "with files.replace_file(pathlib.Path(sys.argv[1])): os.kill(os.getpid(), 9)"
@@ -502,7 +502,7 @@ def test_what_a_killed_install_left_is_removed(home: Path) -> None:
     assert [own] == [*home.glob("..claude.json*")]
 
 
-def test_a_host_is_not_led_to_a_file_that_is_no_memory(home: Path) -> None:
+def test_install_refuses_a_file_that_is_not_a_database(home: Path) -> None:
     (home / "notes.txt").write_text("not a database, but a text that is long enough to be looked at" * 20)
 
     answer = run(["install", "--client", "claude-code", f"--db={home / 'notes.txt'}", "--json"])
@@ -517,7 +517,7 @@ def hooked_events(home: Path) -> set[str]:
     return set(json.loads(file.read_bytes())["hooks"]) if file.exists() else set()
 
 
-def test_hooks_can_recall_without_keeping_and_keep_again(home: Path) -> None:
+def test_hook_capture_can_be_turned_off_and_on(home: Path) -> None:
     before = tree(home)
     line = ["install", "--client", "claude-code", "--json"]
     run([*line, "--hooks"])
@@ -537,7 +537,7 @@ def test_hooks_can_recall_without_keeping_and_keep_again(home: Path) -> None:
     assert before == tree(home)
 
 
-def test_hooks_that_keep_nothing_are_whole_for_the_doctor(home: Path) -> None:
+def test_doctor_accepts_hooks_without_capture(home: Path) -> None:
     run(["install", "--client", "codex", "--hooks", "--no-keep", "--json"])
 
     checks = {check["name"]: check for check in run(["doctor", "--json"]).body["checks"]}

@@ -141,7 +141,7 @@ def test_uninstall_leaves_no_file_or_folder_after_several_installs(home: Path, c
         ("gemini", POLICY, "[[rule]]\ntoolName = 'x'\ndecision = 'deny'\npriority = 1"),
     ],
 )
-def test_the_users_file_comes_back_byte_for_byte(home: Path, client: str, name: str, content: str) -> None:
+def test_user_file_is_restored_byte_for_byte(home: Path, client: str, name: str, content: str) -> None:
     write(home / name, content)
     before = tree(home)
 
@@ -169,7 +169,7 @@ def test_permissions_that_the_user_added_later_stay(home: Path) -> None:
     assert ["cortex_search", "cortex_retract"] == allowed_in_claude(home)
 
 
-def test_what_codex_wrote_since_stays(home: Path) -> None:
+def test_later_codex_settings_are_preserved(home: Path) -> None:
     install("codex", "--allow-tools")
     write(home / CONFIG, f'model = "x"\n{(home / CONFIG).read_text()}\n[projects.shop]\ntrust_level = "trusted"\n')
 
@@ -204,7 +204,7 @@ def test_the_users_own_restrictions_win(home: Path, client: str, name: str, cont
     assert (True, True) == (report.ok, "cortex_vote" in report.findings[-1])
 
 
-def test_consent_for_a_project_stays_out_of_shared_files_or_says_so(home: Path) -> None:
+def test_project_consent_avoids_shared_files_or_warns(home: Path) -> None:
     write(Path(CONFIG), BY_HAND + "default_tools_approval_mode = 'approve'\n")
 
     install("claude-code", "--scope=project", "--allow-tools")
@@ -244,7 +244,7 @@ def test_dotted_tool_names_are_allowed_under_those_names(home: Path) -> None:
     assert EVERYDAY == allowed_in_claude(home)
 
 
-def test_a_dry_run_has_the_whole_plan(home: Path) -> None:
+def test_dry_run_shows_the_full_plan(home: Path) -> None:
     options = ["--allow-tools", "--follow-memory", "--dry-run"]
 
     result = install("claude-code", *options)
@@ -256,7 +256,7 @@ def test_a_dry_run_has_the_whole_plan(home: Path) -> None:
     assert {} == tree(home)
 
 
-def test_hooks_are_missed_only_where_they_were_installed(home: Path) -> None:
+def test_missing_hooks_are_reported_only_if_once_installed(home: Path) -> None:
     def list_kinds() -> list[str]:
         return [link.kind for link, _ in find_installed.find_installed(home / ".cortex", config_paths.this_machine())]
 
@@ -269,7 +269,7 @@ def test_hooks_are_missed_only_where_they_were_installed(home: Path) -> None:
 
 
 @pytest.mark.slow
-def test_doctor_names_the_command_that_makes_the_tools_visible_and_allowed(home: Path) -> None:
+def test_doctor_suggests_the_command_that_enables_tools(home: Path) -> None:
     def diagnose() -> tuple[int, str]:
         answer = run(["doctor", "--json"])
         return answer.exit_code, answer.body["checks"][-1]["hint"]

@@ -34,9 +34,7 @@ def test_a_damaged_file_of_one_client_leaves_all_untouched(home: Path) -> None:
 
 
 @pytest.mark.parametrize("agreed", [True, False])
-def test_the_clients_that_are_found_are_confirmed_together(
-    home: Path, monkeypatch: pytest.MonkeyPatch, agreed: bool
-) -> None:
+def test_detected_clients_are_confirmed_together(home: Path, monkeypatch: pytest.MonkeyPatch, agreed: bool) -> None:
     for folder in (".codex", "bin"):
         (home / folder).mkdir()
     (home / "bin/gemini").touch(0o755)
@@ -55,7 +53,7 @@ def test_the_clients_that_are_found_are_confirmed_together(
     assert agreed == (home / ".codex/config.toml").exists() == (home / ".gemini/settings.json").exists()
 
 
-def test_without_a_terminal_it_takes_yes(home: Path) -> None:
+def test_yes_is_required_without_a_terminal(home: Path) -> None:
     assert b"--client" in drive(["install", "--yes"])[2]
     (home / ".codex").mkdir()
 
@@ -64,7 +62,7 @@ def test_without_a_terminal_it_takes_yes(home: Path) -> None:
     assert "codex" == run(["install", "--yes", "--json"]).body["client"]
 
 
-def test_an_older_installation_is_told_how_to_get_the_prompt_hook(home: Path) -> None:
+def test_older_installation_gets_a_hint_about_the_prompt_hook(home: Path) -> None:
     run(["install", "--client", "claude-code", "--no-keep", "--json"])
     file = home / ".claude/settings.json"
     file.write_text(json.dumps({"hooks": {"SessionStart": json.loads(file.read_text())["hooks"]["SessionStart"]}}))

@@ -32,7 +32,7 @@ def test_lines_break_between_words(monkeypatch: pytest.MonkeyPatch) -> None:
     assert terminal.one_line(PROSE) in " ".join(line.strip() for line in list_lines(monkeypatch, 40))
 
 
-def test_long_fact_is_whole_in_a_pipe_and_says_what_a_terminal_lacks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_long_fact_is_truncated_on_a_terminal_but_not_in_a_pipe(monkeypatch: pytest.MonkeyPatch) -> None:
     drive(["store", "word\n" * 600 + "end"])
 
     (piped,) = drive(["list"])[1].decode().splitlines()

@@ -53,7 +53,7 @@ def commit_branches(files: dict[str, tuple[str, str, str]]) -> None:
         git("commit", "-m", "edit").check_returncode()
 
 
-def test_the_result_replaces_the_current_file_and_no_memory_is_made(home: Path) -> None:
+def test_result_replaces_current_file_without_creating_a_database(home: Path) -> None:
     write_versions(*IMPORTS)
     Path("current").chmod(0o755)
 
@@ -271,7 +271,7 @@ def test_uninstall_leaves_no_trace(
     assert not (home / ".cortex").exists()
 
 
-def test_the_driver_is_installed_beside_a_client_and_removed_without_it() -> None:
+def test_driver_is_uninstalled_independently_of_a_client() -> None:
     assert 0 == run(["install", "--git-merge", "--client", "cursor"]).exit_code
 
     assert ["git"] == run(["uninstall", "--git-merge", "--json"]).body["clients"]

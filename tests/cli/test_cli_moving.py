@@ -19,7 +19,7 @@ def succeed(*lines: str) -> None:
 
 
 @pytest.mark.parametrize("way", ["whole folder", "backup and keys"])
-def test_facts_and_votes_go_on_after_a_move(home: Path, monkeypatch: pytest.MonkeyPatch, way: str) -> None:
+def test_facts_and_votes_survive_a_move(home: Path, monkeypatch: pytest.MonkeyPatch, way: str) -> None:
     fact = run(["--json", "store", "Invoices are sent on the 3rd"]).body["id"]
     succeed("agent add ana", f"vote {fact} +1 --agent ana", f"vote {fact} +1", "backup move.db")
 
@@ -86,7 +86,7 @@ def test_receipts_of_votes_since_the_backup_survive_its_restore() -> None:
 
 
 @pytest.mark.usefixtures("passphrase")
-def test_a_bad_backup_is_named_for_what_it_is_and_changes_nothing(home: Path) -> None:
+def test_bad_backup_is_diagnosed_and_changes_nothing(home: Path) -> None:
     succeed("store note", "backup --all good")
     good, before = Path("good").read_bytes(), read_files(home / ".cortex")
 
@@ -120,7 +120,7 @@ def test_no_backup_is_written_that_restore_would_refuse(home: Path) -> None:
 
 @pytest.mark.skipif(sys.platform == "win32", reason="an open file keeps its name there")
 @pytest.mark.usefixtures("passphrase")
-def test_a_running_backup_has_no_plain_copy_that_a_kill_could_leave(home: Path) -> None:
+def test_backup_never_writes_an_unencrypted_copy(home: Path) -> None:
     succeed("store Invoices")
     seen: set[str] = set()
 
@@ -133,7 +133,7 @@ def test_a_running_backup_has_no_plain_copy_that_a_kill_could_leave(home: Path) 
 
 
 @pytest.mark.usefixtures("passphrase")
-def test_the_work_folder_of_a_killed_process_is_removed_and_one_in_use_stays(home: Path) -> None:
+def test_only_abandoned_work_folders_are_removed(home: Path) -> None:
     succeed("store Invoices")
     with make_work_folder(home / ".cortex/cortex.db") as in_use:
         shutil.copytree(in_use, in_use.with_name(".cortex.db.killed"))

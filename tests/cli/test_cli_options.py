@@ -1,4 +1,4 @@
-"""Options as people write them: given twice, `--output` for a path, a node without a key."""
+"""Repeated options, `--output` for a path, and a missing API key."""
 
 import json
 from pathlib import Path
@@ -22,7 +22,7 @@ from nodes import Node
         "ledger export a.json --output b.json",
     ],
 )
-def test_an_option_with_two_values_is_pointed_out(line: str) -> None:
+def test_conflicting_repeated_option_is_reported(line: str) -> None:
     assert b"is given twice" in drive(line.split())[2]
 
 
@@ -30,7 +30,7 @@ def test_a_script_can_override_an_option() -> None:
     assert "b" == run(["--json", "--project", "a", "store", "x", "--project", "b"]).body["project"]
 
 
-def test_lists_equal_values_and_values_that_look_like_options_are_not_repetitions() -> None:
+def test_lists_equal_values_and_option_like_values_are_not_repeats() -> None:
     line = "--json --project a store --json --project=a --tag x --tag --type --type decision -- --type"
 
     answer = run(line.split())
@@ -51,13 +51,13 @@ def test_an_export_takes_its_path_as_an_option(ledger: str) -> None:
 
 
 @pytest.mark.parametrize("line", ["search x", "export", "mcp start"])
-def test_a_node_without_a_key_names_the_variable(shared_node: Node, line: str) -> None:
+def test_missing_api_key_error_names_the_variable(shared_node: Node, line: str) -> None:
     code, _, error = drive([*line.split(), "--url", shared_node.url])
 
     assert (1, True, False) == (code, b"CORTEX_KEY" in error, b"Authorization" in error)
 
 
-def test_recall_takes_its_question_bare_as_the_skill_writes_it_or_as_an_option() -> None:
+def test_recall_takes_its_query_as_argument_or_option() -> None:
     drive(["store", "Invoices go by mail"])
     drive(["store", "Lions wait"])
 

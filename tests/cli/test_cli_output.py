@@ -1,4 +1,4 @@
-"""What people and scripts read: lines that nothing can break, and JSON."""
+"""Command output: sanitized text lines, and JSON."""
 
 import io
 import json
@@ -59,7 +59,7 @@ def test_a_fact_is_one_line() -> None:
     assert ["7f3a9c2e  billing  decision  Invoices are sent on the 3rd  (claude-code, 2d)"] == lines
 
 
-def test_matches_stand_out_on_a_terminal_only() -> None:
+def test_matches_are_highlighted_only_on_a_terminal() -> None:
     content = "Invoices are sent"
 
     assert (
@@ -77,7 +77,7 @@ def test_a_long_fact_is_cut_to_the_width_and_its_snippet_follows() -> None:
     assert lines[0].endswith("…  (claude-code, 2d)")
 
 
-def test_a_snippet_from_the_beginning_of_a_fact_is_not_said_twice() -> None:
+def test_snippet_from_the_start_of_a_fact_is_not_repeated() -> None:
     content = "Invoices are sent " + "every month " * 50
 
     lines = shown(fact(content=content), PIPE, f"{content[:100]}…", [(0, 8)])
@@ -160,7 +160,7 @@ data     01"""
     st.text(),
 )
 @settings(deadline=None)
-def test_a_listing_of_anything_is_printable(value: Any, text: str) -> None:
+def test_generic_listing_is_always_printable(value: Any, text: str) -> None:
     inner = Inner(text, {"v": value})
     odd = Odd(title=text, long_text=text, valid=False, nothing=None, some=[text], inner=inner, rows=[inner], data=b"")
 
@@ -190,7 +190,7 @@ def test_hostile_text_is_harmless_in_every_command() -> None:
         assert all(line.isprintable() for line in (out + err).decode().split("\n")), argv
 
 
-def test_show_prints_a_text_of_several_lines_behind_a_mark() -> None:
+def test_show_prefixes_each_line_of_multiline_text() -> None:
     stored = run(["store", "one\n\n  two", "--key", "k", "--meta", "a=1", "--json"]).body
 
     _, out, _ = drive(["show", stored["id"][-8:], "--history"])
@@ -201,14 +201,14 @@ def test_show_prints_a_text_of_several_lines_behind_a_mark() -> None:
     assert "revisions:" in lines
 
 
-def test_storing_says_whether_it_was_there_already() -> None:
+def test_store_reports_whether_the_fact_existed() -> None:
     first = drive(["store", "x"])[1].decode()
     second = drive(["store", "x"])[1].decode()
 
     assert (True, True) == (first.startswith("stored  "), second.startswith("already there  "))
 
 
-def test_a_page_names_the_next_one() -> None:
+def test_page_shows_the_next_cursor() -> None:
     for number in range(3):
         drive(["store", f"fact {number}"])
 
@@ -220,7 +220,7 @@ def test_a_page_names_the_next_one() -> None:
     assert "fact 0" in rest.decode()
 
 
-def test_nothing_found_is_done() -> None:
+def test_search_without_results_succeeds() -> None:
     drive(["init"])
 
     code, out, _ = drive(["search", "the rockets"])
@@ -228,7 +228,7 @@ def test_nothing_found_is_done() -> None:
     assert (0, b"nothing close to rockets (left out: the)\n") == (code, out)
 
 
-def test_where_nothing_is_found_the_project_is_named_that_was_looked_in() -> None:
+def test_empty_result_names_the_searched_project() -> None:
     drive(["store", "Invoices are sent on the 3rd", "--project", "billing"])
     told = b"looked in the project shop; --all-projects looks in every one\n"
 
@@ -239,7 +239,7 @@ def test_where_nothing_is_found_the_project_is_named_that_was_looked_in() -> Non
     assert b"" == drive(["list", "--project", "shop", "--json"])[2]
 
 
-def test_a_store_into_a_project_that_was_not_there_says_so() -> None:
+def test_store_reports_a_new_project() -> None:
     told = b"Deploys is a new project; quote a text of several words\n"
 
     assert told == drive(["store", "Deploys", "Friday"])[2]
@@ -249,7 +249,7 @@ def test_a_store_into_a_project_that_was_not_there_says_so() -> None:
     assert b"" == drive(["store", "bar", "Friday", "--json"])[2]
 
 
-def test_the_list_of_keys_has_the_id_that_the_log_names() -> None:
+def test_key_list_shows_the_id_used_in_logs() -> None:
     _, made, _ = drive(["key", "create", "--name", "ci", "--json"])
 
     assert json.loads(made)["id"] in drive(["key", "list"])[1].decode()
@@ -271,14 +271,14 @@ def test_json_is_the_result_on_one_line_in_a_pipe() -> None:
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"])))
-def test_json_on_a_terminal_is_the_same_document_with_nothing_that_steers_it(text: str) -> None:
+def test_json_on_a_terminal_escapes_control_characters(text: str) -> None:
     printed = terminal.printable_json(msgspec.json.encode([text]).decode())
 
     assert printed.isprintable()
     assert [text] == json.loads(printed)
 
 
-def test_a_terminal_that_cannot_show_a_character_shows_its_number(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unencodable_characters_are_escaped(monkeypatch: pytest.MonkeyPatch) -> None:
     narrow = io.TextIOWrapper(io.BytesIO(), encoding="ascii")
     monkeypatch.setattr("sys.stdout", narrow)
 

@@ -1,4 +1,4 @@
-"""A locked admin key: the terminal is asked for its passphrase, and what is no terminal is told what to set."""
+"""A locked admin key prompts for its passphrase on a terminal. Otherwise the error names the variable to set."""
 
 import os
 import pty
@@ -36,7 +36,7 @@ def _at_terminal(answer: str, *words: str) -> tuple[int, str]:
     return child.wait(), told.decode()
 
 
-def test_the_terminal_is_asked_for_the_passphrase(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_terminal_prompts_for_the_passphrase(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_AGENT", "ana")
     drive(["init"])
     with monkeypatch.context() as named:

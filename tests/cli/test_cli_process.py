@@ -14,7 +14,7 @@ from tests.cli.conftest import Process
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
 
 
-def test_the_version_is_answered_before_anything_is_imported() -> None:
+def test_version_is_printed_without_heavy_imports() -> None:
     traced = subprocess.run(
         [sys.executable, "-X", "importtime", "-m", "cortex", "--version"], capture_output=True, check=True
     )
@@ -41,7 +41,7 @@ def test_standard_input_of_a_process(process: Process) -> None:
 
 
 @posix
-def test_an_argument_that_is_no_utf_8_is_refused(process: Process) -> None:
+def test_non_utf8_argument_is_refused(process: Process) -> None:
     done = process("store", os.fsdecode(b"a\xff"), "--json")
 
     assert 2 == done.returncode
@@ -64,7 +64,7 @@ def test_ctrl_c_is_quiet(tmp_path: Path) -> None:
 
 @posix
 @pytest.mark.parametrize("line", ["list", "list --json", "export", "--help", "--version", "nosuch --json"])
-def test_a_reader_that_went_away_is_no_fault(process: Process, line: str) -> None:
+def test_broken_pipe_exits_quietly(process: Process, line: str) -> None:
     drive(["store", "x"])
     reading, writing = os.pipe()
     os.close(reading)
@@ -77,7 +77,7 @@ def test_a_reader_that_went_away_is_no_fault(process: Process, line: str) -> Non
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs /dev/full")
 @pytest.mark.parametrize("flags", [[], ["--json"]])
-def test_output_that_cannot_be_written_is_told(process: Process, flags: list[str]) -> None:
+def test_write_error_on_stdout_is_reported(process: Process, flags: list[str]) -> None:
     drive(["init"])
     with Path("/dev/full").open("wb") as full:
         done = process("list", *flags, stdout=full)
@@ -89,7 +89,7 @@ def test_output_that_cannot_be_written_is_told(process: Process, flags: list[str
 
 
 @posix
-def test_closed_streams_are_no_fault() -> None:
+def test_closed_streams_are_tolerated() -> None:
     done = subprocess.run(
         ["/bin/sh", "-c", f"'{sys.executable}' -m cortex store x <&- >&- 2>&-"], check=False, timeout=60
     )
@@ -149,7 +149,7 @@ def test_json_on_a_terminal_is_indented() -> None:
     assert '{\n  "projects": [],\n  "current": "here"\n}\n' == on_terminal("projects", "--json")
 
 
-def test_what_verification_finds_is_told_to_people_alone(process: Process, tmp_path: Path) -> None:
+def test_verification_findings_are_reported_once(process: Process, tmp_path: Path) -> None:
     drive(["store", "Invoices are sent on the 3rd"])
     connection = apsw.Connection(str(tmp_path / ".cortex" / "cortex.db"))
     connection.execute("UPDATE revision SET content = 'Invoices are sent on the 4th'")

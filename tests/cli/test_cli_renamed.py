@@ -1,4 +1,4 @@
-"""When the project name of a folder changes, its memory follows, or the answer says where it is."""
+"""When a folder's project name changes, its facts follow, or a note says where they are."""
 
 import json
 import shlex
@@ -49,7 +49,7 @@ def search(folder: Path) -> tuple[list[str], str]:
     return [hit["fact"]["project"] for hit in answer.body["hits"]], answer.stderr
 
 
-def test_memory_follows_a_remote_that_is_added_changed_and_removed_and_then_a_move(home: Path) -> None:
+def test_memory_follows_remote_changes_and_a_move(home: Path) -> None:
     shop = make_repository(home / "shop")
 
     for change, name in ((ADD + "ana/shop", "ana/shop"), (SET + "acme/s", "acme/s"), ("remote remove origin", "shop-")):
@@ -63,7 +63,7 @@ def test_memory_follows_a_remote_that_is_added_changed_and_removed_and_then_a_mo
     assert 0 == drive(["ledger", "verify"])[0]
 
 
-def test_memory_follows_a_plain_folder_also_into_git(home: Path) -> None:
+def test_memory_follows_a_plain_folder_into_git(home: Path) -> None:
     drive(["store", FACT])
 
     notes = (home / "work").rename(home / "notes")
@@ -73,7 +73,7 @@ def test_memory_follows_a_plain_folder_also_into_git(home: Path) -> None:
     assert ["ana/notes"] == search(notes)[0]
 
 
-def test_a_clone_or_a_copy_gets_nothing_also_in_the_place_of_the_original(home: Path) -> None:
+def test_clone_or_copy_never_takes_over_the_project(home: Path) -> None:
     shop = make_repository(home / "shop")
     drive(["store", FACT])
     git(shop, "commit -q --allow-empty -m first")
@@ -120,9 +120,7 @@ def test_two_projects_are_joined_only_by_the_command_in_the_note(home: Path) -> 
 
 
 @pytest.mark.parametrize("trouble", ["damaged record", "no creation time", "another disk"])
-def test_a_folder_that_is_not_recognised_for_sure_is_told(
-    home: Path, monkeypatch: pytest.MonkeyPatch, trouble: str
-) -> None:
+def test_uncertain_folder_match_gets_a_note(home: Path, monkeypatch: pytest.MonkeyPatch, trouble: str) -> None:
     if trouble == "no creation time":
         monkeypatch.setattr(folder_identity, "_creation_time_ns", lambda *_: 0)
     shop = make_repository(home / "shop")
@@ -176,7 +174,7 @@ def test_an_mcp_session_keeps_the_memory_of_a_folder_that_moved_away(home: Path)
         assert project == client.call("cortex_store", {"content": "Tests run with make"})["project"]
 
 
-def test_on_a_team_node_nothing_is_renamed_and_the_answer_says_where(
+def test_team_server_adds_a_note_instead_of_renaming(
     home: Path, shared_node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     remote = {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key}
@@ -193,7 +191,7 @@ def test_on_a_team_node_nothing_is_renamed_and_the_answer_says_where(
     assert "" == search(shop)[1]
 
 
-def test_memory_is_not_renamed_out_of_or_into_the_reach_of_an_api_key(home: Path) -> None:
+def test_rename_never_changes_the_project_access_of_an_api_key(home: Path) -> None:
     for name, reach in (("shop", "shop-*"), ("diary", "ana/diary")):
         folder = make_repository(home / name)
         assert 0 == drive(["key", "create", "--name", name, "--projects", reach])[0]
@@ -204,9 +202,7 @@ def test_memory_is_not_renamed_out_of_or_into_the_reach_of_an_api_key(home: Path
         assert ([], True) == (hits, f"in the project '{name}-" in note)
 
 
-def test_a_running_program_keeps_its_memory_when_a_command_renames_the_project(
-    home: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_running_program_follows_a_project_rename(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cortex.memory.project_location.RENAME_CHECK_SECONDS", 0)
     shop = make_repository(home / "shop")
 

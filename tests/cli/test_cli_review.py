@@ -120,7 +120,7 @@ def test_locked_admin_key_is_asked_for(keys: str, monkeypatch: pytest.MonkeyPatc
     assert list_items() == []
 
 
-def test_only_a_vote_at_a_terminal_makes_trusted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_a_terminal_vote_grants_trust(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_AGENT", "ana")
     fill(NEW)
     vote = ("vote", list_items()[0]["facts"][0]["fact"]["id"], "+1")
@@ -140,7 +140,7 @@ def test_hook_does_not_count_the_persons_own_changes(process) -> None:
     assert (list_items(), b"review" in started.stdout) == ([], False)
 
 
-def test_bulk_key_reaches_only_what_is_on_the_screen() -> None:
+def test_bulk_key_affects_only_visible_items() -> None:
     fill(*(f"{count} passed" for count in range(100, 108)))
     with sit(columns=40, lines=20) as sitting:
         page = sitting.press("")
@@ -183,7 +183,7 @@ def test_unclear_command_changes_nothing(words: tuple[str, ...]) -> None:
     assert list_current() == set(JUNK)
 
 
-def test_status_and_hook_mention_five_items_and_the_hook_once_a_week(home: Path, process) -> None:
+def test_status_and_weekly_hook_notice_mention_five_items(home: Path, process) -> None:
     def start(client: str, session: str) -> str:
         event = {"session_id": session, "cwd": str(Path.cwd()), "source": "startup", "transcript_path": "none.jsonl"}
         return process("hook", client, "SessionStart", input=json.dumps(event).encode()).stdout.decode()

@@ -1,4 +1,4 @@
-"""What a command loads before it works. Modules are counted, because times depend on the machine."""
+"""Imports at command start-up. The tests count modules, because timings depend on the machine."""
 
 import os
 import subprocess
@@ -110,7 +110,7 @@ def test_modules_hold_only_operations_of_the_catalog() -> None:
     assert {id(each) for each in OPERATIONS} == {id(each) for name in modules for each in load_module_operations(name)}
 
 
-def test_a_response_is_shown_alike_whichever_operation_was_loaded() -> None:
+def test_response_format_does_not_depend_on_the_loaded_operation() -> None:
     outputs = {operation.response: operation.output for operation in OPERATIONS}
 
     assert [] == [operation.name for operation in OPERATIONS if operation.output != outputs[operation.response]]
@@ -118,7 +118,7 @@ def test_a_response_is_shown_alike_whichever_operation_was_loaded() -> None:
 
 @pytest.mark.parametrize("arguments", HELP_LINES)
 @pytest.mark.parametrize("columns", ["", "wide", "0", "60", "79", "80", "200"])
-def test_the_help_is_what_click_renders(
+def test_precomputed_help_matches_click(
     arguments: list[str], columns: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", columns)

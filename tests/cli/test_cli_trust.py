@@ -1,4 +1,4 @@
-"""Votes, agents, the admin key and the rules as people read them."""
+"""Text output for votes, agents, the admin key and the voting policy."""
 
 import hashlib
 import hmac
@@ -41,7 +41,7 @@ def fact() -> str:
     return str(told("store", "Invoices leave on the 3rd")["id"])
 
 
-def test_a_vote_says_what_it_weighs_where_the_fact_stands_and_what_is_missing(fact: str) -> None:
+def test_vote_shows_weight_verdict_and_missing_support(fact: str) -> None:
     said("agent", "add", "bob")
 
     lines = said("vote", fact, "+1", "--agent", "bob")
@@ -55,7 +55,7 @@ def test_a_vote_says_what_it_weighs_where_the_fact_stands_and_what_is_missing(fa
     assert 4 == len(lines)
 
 
-def test_a_weight_of_zero_has_its_reason_and_custody_is_shown(fact: str) -> None:
+def test_zero_weight_reason_and_custody_are_shown(fact: str) -> None:
     lines = said("vote", fact, "-1")
 
     assert re.match(r"voted -1  [0-9a-f]{8}  by tester \(custody server\)  weight 0: nobody vouches", lines[0])
@@ -64,7 +64,7 @@ def test_a_weight_of_zero_has_its_reason_and_custody_is_shown(fact: str) -> None
     assert [True] == ["custody server" in line for line in said("agent", "list")]
 
 
-def test_a_ballot_that_was_signed_elsewhere_is_handed_over_as_the_documents_say(fact: str, tmp_path: Path) -> None:
+def test_externally_signed_ballot_is_submitted_as_documented(fact: str, tmp_path: Path) -> None:
     key, salt, reason = SigningKey(bytes(range(32))), bytes(16), "read in the contract"
     (tmp_path / "ann.key").write_text(bytes(range(32)).hex())
     (tmp_path / "ann.key").chmod(0o600)
@@ -87,7 +87,7 @@ def test_a_ballot_that_was_signed_elsewhere_is_handed_over_as_the_documents_say(
     assert any(reason in line for line in said("votes", fact))
 
 
-def test_a_withdrawn_vote_counts_no_more(fact: str) -> None:
+def test_withdrawn_vote_no_longer_counts(fact: str) -> None:
     said("agent", "add", "bob")
     said("vote", fact, "+1", "--agent", "bob")
 
@@ -98,7 +98,7 @@ def test_a_withdrawn_vote_counts_no_more(fact: str) -> None:
     assert "   0  bob  standard  counts no more  (entry 3, 0s)" == re.sub(r"\d+s", "0s", votes[-1])
 
 
-def test_a_vote_given_again_says_so(fact: str) -> None:
+def test_repeated_vote_is_reported(fact: str) -> None:
     name = "00000000-0000-7000-8000-00000000000a"
     said("vote", fact, "1", "--vote-id", name)
 
@@ -122,7 +122,7 @@ def test_the_votes_on_a_fact_are_listed_with_their_reasons(fact: str) -> None:
     ] == lines[3:]
 
 
-def test_a_fact_without_votes_and_one_with_earlier_ones_say_so(fact: str) -> None:
+def test_no_votes_and_votes_on_earlier_revisions_are_reported(fact: str) -> None:
     assert "  nobody has voted on it" == said("votes", fact)[-1]
     said("vote", fact, "1")
     said("revise", fact, "Invoices leave on the 4th")
@@ -132,7 +132,7 @@ def test_a_fact_without_votes_and_one_with_earlier_ones_say_so(fact: str) -> Non
     assert ["  nobody has voted on this revision", "votes on earlier revisions, which do not count: 1"] == lines[-2:]
 
 
-def test_more_votes_than_fit_are_counted(fact: str) -> None:
+def test_votes_beyond_the_limit_are_counted(fact: str) -> None:
     for name in ("ann", "bob", "cem"):
         said("vote", fact, "1", "--agent", name)
 
@@ -148,7 +148,7 @@ def test_votes_of_a_batch_take_two_lines_each(fact: str) -> None:
     assert re.fullmatch(r"  score 1.50  verdict none  sum \+1.099  entry 2  [0-9a-f]{16}…", lines[1])
 
 
-def test_what_a_person_settles_is_marked(fact: str) -> None:
+def test_manual_resolution_is_marked(fact: str) -> None:
     said("vote", fact, "1")
 
     lines = said("resolve", fact, "false")
@@ -196,7 +196,7 @@ def test_keys_and_levels_are_changed(tmp_path: Path) -> None:
     assert ["(rotated)", "(revoked)", "(revoked)"] == [line.split()[6] for line in shown[-3:]]
 
 
-def test_an_event_signed_elsewhere_is_taken_from_a_file_or_standard_input(tmp_path: Path) -> None:
+def test_externally_signed_event_is_read_from_file_or_stdin(tmp_path: Path) -> None:
     said("agent", "add", "bob")
     (tmp_path / "event.json").write_text("{}")
 
@@ -220,7 +220,7 @@ def test_the_admin_key_is_shown_rotated_and_locked(monkeypatch: pytest.MonkeyPat
     assert (1, True) == (refused[0], "set CORTEX_ADMIN_PASSPHRASE" in refused[1])
 
 
-def test_a_file_that_holds_another_key_is_told() -> None:
+def test_mismatched_admin_key_file_is_reported() -> None:
     said("agent", "add", "bob")
     path = Path(told("admin", "show")["path"])
     old = path.read_bytes()
@@ -233,7 +233,7 @@ def test_a_file_that_holds_another_key_is_told() -> None:
     assert re.fullmatch(r"the file's key is [0-9a-f]{64}", lines[3])
 
 
-def test_the_rules_are_shown_and_set() -> None:
+def test_policy_is_shown_and_set() -> None:
     said("agent", "add", "bob")
 
     before = said("vote-ledger", "policy")
@@ -247,7 +247,7 @@ def test_the_rules_are_shown_and_set() -> None:
     assert (2, True) == ((wrong := error("vote-ledger", "policy", "--set", "quorums=4"))[0], "no parameter" in wrong[1])
 
 
-def test_a_clock_that_is_right_has_nothing_to_confirm() -> None:
+def test_correct_clock_needs_no_confirmation() -> None:
     said("agent", "add", "bob")
 
     code, err = error("vote-ledger", "confirm-clock")
@@ -263,14 +263,14 @@ def test_under_the_linear_rule_the_sum_of_weights_is_not_shown(fact: str) -> Non
     assert "score 1.10  verdict none" == lines[1]
 
 
-def test_the_data_of_an_answer_is_whole(fact: str) -> None:
+def test_json_response_is_complete(fact: str) -> None:
     found = told("vote", fact, "1")
 
     assert _ID.fullmatch(found["vote_id"])
     assert ("server", "untrusted", 2) == (found["custody"], found["level"], found["entry"])
 
 
-def test_the_first_vote_says_where_the_admin_key_was_made_and_that_its_agent_is_new(fact: str, home: Path) -> None:
+def test_first_vote_reports_the_new_admin_key_and_agent(fact: str, home: Path) -> None:
     first = [line for line in said("vote", fact, "1") if line.startswith("note: ")]
     again = said("vote", fact, "-1")
 
@@ -282,21 +282,21 @@ def test_the_first_vote_says_where_the_admin_key_was_made_and_that_its_agent_is_
     assert not any("registered by this vote" in line or "admin key" in line for line in again)
 
 
-def test_the_first_agent_says_where_the_admin_key_was_made() -> None:
+def test_first_agent_reports_the_admin_key_location() -> None:
     first, second = said("agent", "add", "bob"), said("agent", "add", "ann")
 
     assert "keep a copy of it elsewhere" in first[-1]
     assert not any("admin key" in line for line in second)
 
 
-def test_a_first_vote_that_is_refused_does_not_hide_where_the_admin_key_is(fact: str) -> None:
+def test_refused_first_vote_still_reports_the_admin_key_location(fact: str) -> None:
     _, err = error("vote", "00000000", "1")
 
     assert "keep a copy of it elsewhere" in err
     assert not any("keep a copy of it elsewhere" in line for line in said("vote", fact, "1"))
 
 
-def test_where_the_log_was_begun_before_no_answer_says_that_it_begins(fact: str) -> None:
+def test_existing_log_is_not_announced_as_new(fact: str) -> None:
     said("init")
 
     lines = said("vote", fact, "1")
@@ -304,7 +304,7 @@ def test_where_the_log_was_begun_before_no_answer_says_that_it_begins(fact: str)
     assert not any("begins here" in line for line in lines)
 
 
-def test_the_levels_of_votes_stand_below_each_other(fact: str) -> None:
+def test_vote_levels_are_aligned(fact: str) -> None:
     said("agent", "add", "bob")
     said("agent", "add", "cem", "--trust", "trusted")
     for name in ("tester", "bob", "cem"):
@@ -317,7 +317,7 @@ def test_the_levels_of_votes_stand_below_each_other(fact: str) -> None:
     ]
 
 
-def test_an_agent_that_is_new_by_a_slip_of_the_hand_is_told_of(fact: str) -> None:
+def test_probable_typo_in_a_new_agent_name_is_reported(fact: str) -> None:
     said("agent", "add", "reviewer")
 
     slip = said("vote", fact, "1", "--agent", "reviewwer")
@@ -327,7 +327,7 @@ def test_an_agent_that_is_new_by_a_slip_of_the_hand_is_told_of(fact: str) -> Non
     assert not any("was meant" in line for lines in numbered for line in lines)
 
 
-def test_a_persons_word_is_shown_with_its_reason_and_that_its_author_is_not_known(fact: str) -> None:
+def test_manual_resolution_shows_its_reason_and_unknown_author(fact: str) -> None:
     said("vote", fact, "1")
     said("resolve", fact, "false", "--reason", "the contract\n  says the 5th")
 
@@ -342,7 +342,7 @@ def test_a_persons_word_is_shown_with_its_reason_and_that_its_author_is_not_know
     assert any(line.startswith("open to the votes again by the admin key ") for line in opened)
 
 
-def test_votes_that_were_withdrawn_outdated_or_forgotten_are_not_counted_for_an_agent(fact: str) -> None:
+def test_agent_vote_count_includes_only_current_votes(fact: str) -> None:
     others = [str(told("store", f"Fact number {number}")["id"]) for number in range(3)]
     for each in (fact, *others):
         said("vote", each, "1")
@@ -356,7 +356,7 @@ def test_votes_that_were_withdrawn_outdated_or_forgotten_are_not_counted_for_an_
     assert 1 == told("agent", "show", "tester")["votes"]
 
 
-def test_a_parameter_out_of_its_range_is_named_with_the_range() -> None:
+def test_out_of_range_parameter_error_shows_the_range() -> None:
     said("agent", "add", "bob")
 
     single = error("vote-ledger", "policy", "--set", "quorum=0")
@@ -366,13 +366,13 @@ def test_a_parameter_out_of_its_range_is_named_with_the_range() -> None:
     assert (2, "error (invalid): prior.standard.for is 10001\n  give 1 to 10000\n") == prior
 
 
-def test_what_is_missing_on_the_line_is_named_as_it_is_written() -> None:
+def test_missing_argument_is_named_by_its_option() -> None:
     code, err = error("agent", "key", "bob")
 
     assert (2, "error (invalid): --out is missing\n  see `cortex agent key --help`\n") == (code, err)
 
 
-def test_the_status_tells_of_the_votes_log_and_of_both_verifications(fact: str) -> None:
+def test_status_shows_the_votes_log_and_both_verifications(fact: str) -> None:
     before = said("status")
     said("vote", fact, "1")
     said("vote-ledger", "verify")

@@ -1,4 +1,4 @@
-"""Every type of field comes through the command line as it was."""
+"""Every field type round-trips through the command line."""
 
 import json
 from pathlib import Path
@@ -124,14 +124,14 @@ _requests = st.builds(
 
 @given(_requests)
 @settings(max_examples=examples(60, 300), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_every_request_comes_back_from_its_command_line(request: Everything) -> None:
+def test_every_request_round_trips(request: Everything) -> None:
     argv = argv_for(everything, request)
 
     assert request == read(argv)
 
 
 @pytest.mark.parametrize("line", [0, 1, 2])
-def test_every_command_line_of_an_operation_can_say_the_same(line: int) -> None:
+def test_every_command_form_round_trips(line: int) -> None:
     request = Everything(content="--x", words=["-", "--json"], vote=-1, count=-3, meta={"a": [1, None]})
 
     assert request == read(argv_for(everything, request, line=line), line)
@@ -147,7 +147,7 @@ def test_after_two_dashes_everything_is_a_value() -> None:
     assert "--json" == one("--loud", "--", "--json").content
 
 
-def test_an_unknown_option_is_refused_with_the_nearest_known_one() -> None:
+def test_unknown_option_suggests_the_closest() -> None:
     code, _, err = drive(["store", "--tgs", "a", "text"])
 
     assert (2, b"error (invalid): no such option: --tgs\n  did you mean --tag?; see `cortex store --help`\n") == (
@@ -161,7 +161,7 @@ def test_one_value_is_the_content_and_two_are_project_and_content() -> None:
     assert ("p", "text") == (one("p", "text").project, one("p", "text").content)
 
 
-def test_the_project_may_stand_anywhere_but_only_once() -> None:
+def test_project_option_is_accepted_anywhere_but_only_once() -> None:
     assert "p" == one("--project", "p", "text").project
     with pytest.raises(Invalid, match="the project is given twice"):
         one("--project", "p", "q", "text")
@@ -174,7 +174,7 @@ def test_too_few_and_too_many_values_are_refused() -> None:
         one("a", "b", "c")
 
 
-def test_optional_places_on_the_right_are_filled_from_the_left() -> None:
+def test_optional_positionals_are_filled_left_to_right() -> None:
     assert (1, None) == (one("x", "+1", line=2).vote, one("x", "+1", line=2).count)
     assert (-1, -7) == (one("x", "-1", "-7", line=2).vote, one("x", "-1", "-7", line=2).count)
 
@@ -209,7 +209,7 @@ def test_flags_have_a_negative() -> None:
         (["--at", "2026-03-32"], "is not a time"),
     ],
 )
-def test_a_value_of_the_wrong_form_is_named(tokens: list[str], message: str) -> None:
+def test_malformed_value_is_reported(tokens: list[str], message: str) -> None:
     with pytest.raises(CortexError) as caught:
         one("t", *tokens)
 
@@ -217,13 +217,13 @@ def test_a_value_of_the_wrong_form_is_named(tokens: list[str], message: str) -> 
     assert caught.value.hint
 
 
-def test_json_may_lie_in_a_file(tmp_path: Path) -> None:
+def test_json_value_is_read_from_a_file(tmp_path: Path) -> None:
     (tmp_path / "parts.json").write_text('[{"name": "ü"}]', encoding="utf-8")
 
     assert [Part(name="ü")] == one("t", "--parts", f"@{tmp_path / 'parts.json'}").parts
 
 
-def test_a_dash_reads_standard_input_without_its_last_line_end() -> None:
+def test_dash_reads_stdin_without_the_trailing_newline() -> None:
     answer = run(["store", "-", "--json"], "Zürich\nist schön\r\n".encode())
 
     assert "Zürich\nist schön" == answer.body["content"]
@@ -235,7 +235,7 @@ def test_an_option_reads_standard_input_too() -> None:
     assert "after" == run(["revise", stored["id"], "--content", "-", "--json"], b"after").body["content"]
 
 
-def test_standard_input_gives_a_batch() -> None:
+def test_batch_is_read_from_stdin() -> None:
     batch = json.dumps([{"content": "a"}, {"content": "b"}]).encode()
 
     assert 2 == run(["store-batch", "-", "--json"], batch).body["stored"]
@@ -274,7 +274,7 @@ def test_standard_input_is_read_once() -> None:
         StoreFacts(facts=[NewFact(content="one", tags=["t"]), NewFact(content="-2", meta={})]),
     ],
 )
-def test_a_request_gives_its_answer_over_the_command_line(request_: Any) -> None:
+def test_request_is_executed_through_the_command_line(request_: Any) -> None:
     found = next(o for o in OPERATIONS if o.request is type(request_))
 
     answer = call(found, request_)
@@ -292,7 +292,7 @@ def test_a_request_gives_its_answer_over_the_command_line(request_: Any) -> None
         ListFacts(project="p", every=True, cursor="abc"),
     ],
 )
-def test_requests_of_the_catalog_come_back_from_their_command_line(request_: Any) -> None:
+def test_catalog_requests_round_trip(request_: Any) -> None:
     found = next(o for o in OPERATIONS if o.request is type(request_))
 
     again = read(argv_for(found, request_), request=type(request_))
@@ -300,7 +300,7 @@ def test_requests_of_the_catalog_come_back_from_their_command_line(request_: Any
     assert validate(found, request_) == again
 
 
-def test_what_no_command_line_can_say_is_said() -> None:
+def test_inexpressible_request_is_reported() -> None:
     for request in (Everything(content="a\0b"), Everything(content="-"), Everything(content="a", numbers=[])):
         with pytest.raises(ValueError, match=r"NUL|standard input|empty"):
             argv_for(everything, request)
@@ -316,7 +316,7 @@ def test_click_knows_every_option_by_its_own_name() -> None:
     assert "--tags" not in options
 
 
-def test_a_field_that_may_be_a_place_or_an_option_is_given_once() -> None:
+def test_field_cannot_be_both_positional_and_option() -> None:
     fact = run(["--json", "store", "Invoices leave on the 3rd"]).body["id"]
 
     place = run(["--json", "revise", fact, "Invoices leave on the 4th"])

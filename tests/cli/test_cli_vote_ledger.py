@@ -1,4 +1,4 @@
-"""The votes log on the command line: what is printed, with which exit code, and the witness as a process."""
+"""Votes log commands: output, exit codes and the witness process."""
 
 import hashlib
 import json
@@ -37,7 +37,7 @@ def tampered(db: Path) -> None:
     connection.close()
 
 
-def test_verifying_says_what_was_checked_and_ends_with_the_verdict(db: Path) -> None:
+def test_verify_lists_its_checks_and_ends_with_the_verdict(db: Path) -> None:
     code, out, _ = said(db, "vote-ledger", "verify")
 
     assert 0 == code
@@ -47,7 +47,7 @@ def test_verifying_says_what_was_checked_and_ends_with_the_verdict(db: Path) -> 
     assert "signatures of agents and admins: 7 checked" in out
 
 
-def test_what_could_not_be_read_is_in_the_verdict(db: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_verdict_mentions_unreadable_parts(db: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "witness").write_text("junk\n")
     monkeypatch.setenv("CORTEX_WITNESSES", f"file:{tmp_path / 'witness'}")
 
@@ -59,13 +59,13 @@ def test_what_could_not_be_read_is_in_the_verdict(db: Path, tmp_path: Path, monk
     assert "witness: cannot be read" in last
 
 
-def test_what_was_left_out_is_in_the_verdict(db: Path) -> None:
+def test_verdict_mentions_skipped_checks(db: Path) -> None:
     _, out, _ = said(db, "vote-ledger", "verify", "--no-signatures", "--no-policy", "--no-text")
 
     assert "not checked: signatures, weights, texts" in out.splitlines()[-1]
 
 
-def test_an_incremental_run_says_that_it_looked_at_what_is_new(db: Path) -> None:
+def test_incremental_verify_reports_its_scope(db: Path) -> None:
     said(db, "vote-ledger", "verify")
 
     code, out, _ = said(db, "vote-ledger", "verify", "--incremental")
@@ -74,7 +74,7 @@ def test_an_incremental_run_says_that_it_looked_at_what_is_new(db: Path) -> None
     assert out.splitlines()[-1].startswith("✓ nothing wrong in what is new (0 entries of 7")
 
 
-def test_tampering_is_named_by_code_and_entry_and_ends_with_one(db: Path) -> None:
+def test_tampering_is_reported_with_exit_code_1(db: Path) -> None:
     tampered(db)
 
     code, out, _ = said(db, "vote-ledger", "verify")
@@ -84,7 +84,7 @@ def test_tampering_is_named_by_code_and_entry_and_ends_with_one(db: Path) -> Non
     assert out.splitlines()[-1].startswith("✗ NOT valid")
 
 
-def test_a_file_without_votes_ends_with_three(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_database_without_votes_exits_with_3(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
     argv.run(["--json", f"--db={tmp_path / 'a.db'}", "store", "a fact"])
@@ -95,7 +95,7 @@ def test_a_file_without_votes_ends_with_three(tmp_path: Path, monkeypatch: pytes
     assert "nothing was checked" in out
 
 
-def test_a_checkpoint_alone_is_on_standard_output_and_what_to_trust_beside_it(db: Path) -> None:
+def test_checkpoint_goes_to_stdout_and_trust_lines_to_stderr(db: Path) -> None:
     code, out, err = said(db, "vote-ledger", "checkpoint")
 
     assert 0 == code
@@ -104,7 +104,7 @@ def test_a_checkpoint_alone_is_on_standard_output_and_what_to_trust_beside_it(db
     assert "\ngenesis " in err
 
 
-def test_beginning_shows_the_lines_for_a_trust_file(db: Path) -> None:
+def test_init_prints_the_trust_file_lines(db: Path) -> None:
     _, out, _ = said(db, "init")
     _, _, beside = said(db, "vote-ledger", "init")
 
@@ -113,11 +113,11 @@ def test_beginning_shows_the_lines_for_a_trust_file(db: Path) -> None:
     assert set(lines[1:]) <= set(beside.splitlines())
 
 
-def test_beginning_again_is_no_failure(db: Path) -> None:
+def test_init_is_idempotent(db: Path) -> None:
     assert [0, 0] == [said(db, "vote-ledger", "init")[0] for _ in range(2)]
 
 
-def test_the_history_proofs_and_exports_are_lines(db: Path, tmp_path: Path) -> None:
+def test_history_proofs_and_exports_have_text_output(db: Path, tmp_path: Path) -> None:
     fact = argv.run(["--json", f"--db={db}", "list", "--all-projects"]).body["facts"][0]["id"]
 
     _, history, _ = said(db, "vote-ledger", "history", fact)
@@ -131,7 +131,7 @@ def test_the_history_proofs_and_exports_are_lines(db: Path, tmp_path: Path) -> N
     assert str(tmp_path / "votes.zip") in listed
 
 
-def test_an_export_is_checked_without_a_file_of_ones_own(db: Path, tmp_path: Path) -> None:
+def test_export_is_verified_without_a_database(db: Path, tmp_path: Path) -> None:
     trust = argv.run(["--json", f"--db={db}", "vote-ledger", "export", str(tmp_path / "votes.zip")]).body["trust"]
     (tmp_path / "trust").write_text("\n".join(trust))
 
@@ -145,7 +145,7 @@ def test_an_export_is_checked_without_a_file_of_ones_own(db: Path, tmp_path: Pat
     assert not (tmp_path / "none.db").exists()
 
 
-def test_nothing_to_hand_in_again_is_said(db: Path) -> None:
+def test_resubmit_reports_that_there_are_no_receipts(db: Path) -> None:
     code, out, _ = said(db, "vote-ledger", "resubmit")
 
     assert 0 == code
@@ -155,9 +155,7 @@ def test_nothing_to_hand_in_again_is_said(db: Path) -> None:
 # The witness.
 
 
-def test_a_witness_prints_how_it_is_named_cosigns_and_ends_when_told(
-    db: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_witness_prints_its_key_cosigns_and_stops(db: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     vkey = argv.run(["--json", f"--db={db}", "vote-ledger", "init"]).body["vkey"]
 
     with serving(tmp_path / "witness", vkey) as target:
@@ -170,7 +168,7 @@ def test_a_witness_prints_how_it_is_named_cosigns_and_ends_when_told(
     assert 2 == out.count("— ")
 
 
-def test_a_witness_that_does_not_know_the_log_is_told_with_exit_code_three(
+def test_witness_that_does_not_know_the_log_exits_with_3(
     db: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with serving(tmp_path / "witness") as target:
@@ -182,21 +180,21 @@ def test_a_witness_that_does_not_know_the_log_is_told_with_exit_code_three(
     assert out.startswith("cortex/votes/")
 
 
-def test_a_witness_without_its_list_of_logs_says_which_file_is_missing(tmp_path: Path) -> None:
+def test_witness_reports_a_missing_log_list(tmp_path: Path) -> None:
     code, _, err = argv.drive(["witness", "serve", "--state", str(tmp_path / "s.db"), "--logs", str(tmp_path / "no")])
 
     assert 3 == code
     assert str(tmp_path / "no") in err.decode()
 
 
-def test_a_witness_prints_json_where_that_is_asked_for(tmp_path: Path) -> None:
+def test_witness_prints_json_on_request(tmp_path: Path) -> None:
     with serving(tmp_path / "witness", options=("--json", "--name", "w.example")) as told:
         found = json.loads(told)
 
     assert found["vkey"].startswith("w.example+")
 
 
-def test_the_history_says_on_which_revision_each_vote_was_and_which_was_withdrawn(db: Path) -> None:
+def test_history_shows_vote_revisions_and_withdrawals(db: Path) -> None:
     fact = argv.run(["--json", f"--db={db}", "list", "--all-projects"]).body["facts"][0]["id"]
     said(db, "revise", fact, "Invoices leave on the 4th")
     said(db, "vote", fact, "1", "--agent", "ann")
@@ -213,7 +211,7 @@ def test_the_history_says_on_which_revision_each_vote_was_and_which_was_withdraw
     assert "  open to the votes again by the admin key  on r2  " in lines[6]
 
 
-def test_a_proof_that_was_written_is_named_and_not_printed(db: Path, tmp_path: Path, monkeypatch: Any) -> None:
+def test_proof_written_to_a_file_is_not_printed(db: Path, tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
     fact = argv.run(["--json", f"--db={db}", "list", "--all-projects"]).body["facts"][0]["id"]
 
@@ -226,7 +224,7 @@ def test_a_proof_that_was_written_is_named_and_not_printed(db: Path, tmp_path: P
         assert {"format", "leaf", "proof", "disclosure"} == json.loads((tmp_path / name).read_bytes()).keys()
 
 
-def test_both_exports_tell_their_hash_and_where_they_are(db: Path, tmp_path: Path, monkeypatch: Any) -> None:
+def test_both_exports_print_their_hash_and_path(db: Path, tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.chdir(tmp_path)
 
     for log in ("ledger", "vote-ledger"):

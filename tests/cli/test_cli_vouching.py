@@ -16,7 +16,7 @@ def levels() -> dict[str, str]:
 
 
 @pytest.mark.parametrize("scope", ["user", "project"])
-def test_install_raises_a_client_that_voted_before_but_not_a_lowered_one(scope: str) -> None:
+def test_install_raises_client_trust_unless_it_was_lowered(scope: str) -> None:
     install = [*INSTALL, "--scope", scope]
     run(["vote", run(["store", "Backups run at night", "--json"]).body["id"], "+1", "--agent", CODEX, "--json"])
     assert (run([*install, "--dry-run"]).body["trust"], levels()) == (None, {CODEX: "untrusted"})

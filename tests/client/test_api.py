@@ -1,4 +1,4 @@
-"""The Python face: opening and closing, what it takes, and how it refuses."""
+"""The Python API: opening, closing, arguments and errors."""
 
 import asyncio
 import inspect
@@ -26,13 +26,13 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_open_takes_what_cortex_takes() -> None:
+def test_open_has_the_same_parameters_as_cortex() -> None:
     parameters = list(inspect.signature(cortex.Cortex).parameters.values())
 
     assert parameters == list(inspect.signature(cortex.open).parameters.values())
 
 
-def test_progress_agent_and_settings_are_arguments_of_both_faces(folder: Path) -> None:
+def test_sync_and_async_apis_accept_progress_agent_and_settings(folder: Path) -> None:
     told: list[str] = []
     (folder / "notes.md").write_text("# Billing\n\nInvoices leave on the 3rd.\n", encoding="utf-8")
 
@@ -52,19 +52,19 @@ def test_progress_agent_and_settings_are_arguments_of_both_faces(folder: Path) -
     assert 0 < seen < len(told)
 
 
-def test_a_setting_that_is_wrong_is_named_as_an_argument() -> None:
+def test_invalid_setting_is_reported_as_an_argument() -> None:
     for wrong in ({"batch_size": 0}, {"path": ""}):
         with pytest.raises(cortex.Invalid, match=f"^argument {next(iter(wrong))}: "), cortex.open(**wrong):
             pass
 
 
-def test_the_file_is_named_once() -> None:
+def test_database_cannot_be_specified_twice() -> None:
     with pytest.raises(cortex.Invalid, match="given twice"):
         cortex.open("a.db", db="b.db")
 
 
 @pytest.mark.parametrize("place", ["file:///x.db", Path("http://node/x")])
-def test_a_url_is_refused_and_makes_nothing(place: Any, folder: Path) -> None:
+def test_url_as_path_is_refused(place: Any, folder: Path) -> None:
     with pytest.raises(cortex.Invalid, match="this is a URL") as caught, cortex.open(place):
         pass
 
@@ -72,7 +72,7 @@ def test_a_url_is_refused_and_makes_nothing(place: Any, folder: Path) -> None:
     assert [] == list(folder.iterdir())
 
 
-def test_a_closed_memory_says_so() -> None:
+def test_use_after_close_raises() -> None:
     with cortex.open("a.db") as blocking:
         blocking.store("x")
 
@@ -106,7 +106,7 @@ def holding(path: Path) -> apsw.Connection:
     return connection
 
 
-def test_opening_a_locked_file_leaves_the_event_loop_running(folder: Path) -> None:
+def test_opening_a_locked_database_does_not_block_the_event_loop(folder: Path) -> None:
     holder = holding(folder / "a.db")
 
     async def use() -> int:
@@ -123,7 +123,7 @@ def test_opening_a_locked_file_leaves_the_event_loop_running(folder: Path) -> No
     assert 0 == asyncio.run(use())
 
 
-def test_closing_leaves_the_event_loop_running_while_a_change_waits(folder: Path) -> None:
+def test_closing_with_a_pending_write_does_not_block_the_event_loop(folder: Path) -> None:
     async def use() -> str:
         async with cortex.Cortex(folder / "a.db", busy_timeout_ms=10_000) as memory:
             holder = apsw.Connection(str(folder / "a.db"))
@@ -136,7 +136,7 @@ def test_closing_leaves_the_event_loop_running_while_a_change_waits(folder: Path
     assert "Invoices leave on the 3rd" == asyncio.run(use())
 
 
-def test_what_opens_for_a_caller_that_was_cancelled_is_closed(folder: Path) -> None:
+def test_cancelled_open_leaks_no_threads(folder: Path) -> None:
     holder = holding(folder / "a.db")
     before = {*threading.enumerate()}
 
@@ -157,7 +157,7 @@ def test_what_opens_for_a_caller_that_was_cancelled_is_closed(folder: Path) -> N
     ("wrong", "right"),
     [("agent_add", "add_agent"), ("list_agent", "list_agents"), ("vote_verify", "verify_votes"), ("serch", "search")],
 )
-def test_a_name_that_is_no_method_says_which_is_meant(wrong: str, right: str) -> None:
+def test_unknown_method_suggests_the_closest(wrong: str, right: str) -> None:
     with cortex.open("a.db") as memory, pytest.raises(AttributeError) as blocking:
         getattr(memory, wrong)
     with pytest.raises(AttributeError) as awaited:
@@ -166,7 +166,7 @@ def test_a_name_that_is_no_method_says_which_is_meant(wrong: str, right: str) ->
     assert f"there is no method {wrong!r}; did you mean {right}?" == str(blocking.value) == str(awaited.value)
 
 
-def test_a_name_like_no_other_and_a_private_one_are_told_shortly() -> None:
+def test_unrelated_or_private_attribute_gets_no_suggestion() -> None:
     for name, hint in (("xyzzy", "; docs/python.md has them"), ("_app_of", "")):
         with pytest.raises(AttributeError) as caught:
             getattr(cortex.Cortex("a.db"), name)
@@ -175,7 +175,7 @@ def test_a_name_like_no_other_and_a_private_one_are_told_shortly() -> None:
         assert not hasattr(cortex.Cortex("a.db"), name)
 
 
-def test_a_persons_word_may_be_a_boolean() -> None:
+def test_manual_resolution_accepts_a_boolean() -> None:
     with cortex.open("a.db", embedder_kind="none") as memory:
         fact = memory.store("Invoices leave on the 3rd")
 

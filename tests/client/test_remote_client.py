@@ -1,4 +1,4 @@
-"""A node called from elsewhere: what is the same as with a file, and what can go wrong on the way."""
+"""The remote client: parity with a local database, and network failures."""
 
 import asyncio
 import os
@@ -95,7 +95,7 @@ def answering(*answers: tuple[int, dict[str, str], bytes] | None) -> Iterator[tu
             thread.join()
 
 
-def test_a_memory_behind_a_url_is_used_as_a_file_is(node: Node) -> None:
+def test_remote_memory_works_like_a_local_one(node: Node) -> None:
     async def use() -> tuple[Any, Any, Any]:
         async with cortex.Cortex(node.url, key=node.key, project="zürich/ä", agent="ana") as memory:
             fact = await memory.store("Invoices are sent on the 3rd", tags=["dates"])
@@ -108,7 +108,7 @@ def test_a_memory_behind_a_url_is_used_as_a_file_is(node: Node) -> None:
     assert fact.content == shown.content
 
 
-def test_an_error_of_the_node_is_raised_as_it_was_there(node: Node) -> None:
+def test_server_error_is_reraised_unchanged(node: Node) -> None:
     with cortex.open(node.url, key=node.key) as memory:
         fact = memory.store("one")
         with pytest.raises(cortex.RevisionConflict, match="revision") as caught:
@@ -119,29 +119,29 @@ def test_an_error_of_the_node_is_raised_as_it_was_there(node: Node) -> None:
     assert caught.value.hint
 
 
-def test_a_key_that_is_none_is_refused(node: Node) -> None:
+def test_invalid_api_key_is_refused(node: Node) -> None:
     with cortex.open(node.url, key="ctx_none") as memory, pytest.raises(cortex.Unauthenticated):
         memory.status()
 
 
-def test_what_belongs_to_the_nodes_machine_says_so(node: Node) -> None:
+def test_local_only_operation_is_refused_with_a_hint(node: Node) -> None:
     with cortex.open(node.url, key=node.key) as memory, pytest.raises(cortex.Invalid, match="own machine") as caught:
         memory.lock_admin()
 
     assert "run it there, without a URL" == caught.value.hint
 
 
-def test_a_node_that_is_not_there_is_unavailable(home: Path) -> None:
+def test_unreachable_server_is_unavailable(home: Path) -> None:
     with pytest.raises(cortex.Unavailable, match=r"127\.0\.0\.1:1 cannot be reached"):
         call(settings(home, url="http://127.0.0.1:1"), ReadStatus())
 
 
-def test_a_url_that_leads_beside_the_node_is_unavailable(home: Path, node: Node) -> None:
+def test_wrong_url_path_is_unavailable(home: Path, node: Node) -> None:
     with pytest.raises(cortex.Unavailable, match="not as a Cortex of this version does"):
         call(settings(home, url=f"{node.url}/elsewhere", key=node.key), ReadStatus())
 
 
-def test_an_operation_that_the_node_does_not_know_is_unavailable(home: Path) -> None:
+def test_operation_unknown_to_the_server_is_unavailable(home: Path) -> None:
     problem = b'{"kind": "not_found", "detail": "there is no GET /v1/status"}'
 
     with answering((404, {}, problem)) as (url, _), pytest.raises(cortex.Unavailable, match=r"has no node\.status"):
@@ -157,12 +157,12 @@ def test_an_operation_that_the_node_does_not_know_is_unavailable(home: Path) -> 
         (500, {}, b'{"kind": "of tomorrow", "detail": "x"}'),
     ],
 )
-def test_what_is_no_node_or_one_of_another_version_is_unavailable(home: Path, answer: Any) -> None:
+def test_foreign_or_incompatible_server_is_unavailable(home: Path, answer: Any) -> None:
     with answering(answer) as (url, _), pytest.raises(cortex.Unavailable, match="version"):
         call(settings(home, url=url), ReadStatus())
 
 
-def test_a_key_does_not_follow_a_redirect(home: Path) -> None:
+def test_api_key_is_not_sent_after_a_redirect(home: Path) -> None:
     with (
         answering((200, {}, b"{}")) as (other, reached),
         answering((307, {"location": f"{other}/v1/status"}, b"")) as (url, asked),
@@ -174,7 +174,7 @@ def test_a_key_does_not_follow_a_redirect(home: Path) -> None:
     assert [] == reached
 
 
-def test_what_can_be_sent_again_is_where_a_connection_broke(home: Path) -> None:
+def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
     refused = 401, {}, b'{"kind": "unauthenticated", "detail": "no"}'
     requests = [ReadStatus(), StoreFact(content="once"), ReviseFact(id="0" * 8, content="twice")]
 
@@ -203,16 +203,16 @@ def test_what_can_be_sent_again_is_where_a_connection_broke(home: Path) -> None:
         ("http://localhost", False),
     ],
 )
-def test_a_key_that_would_go_in_the_open_is_warned_of(home: Path, url: str, warned: bool) -> None:
+def test_unencrypted_api_key_triggers_a_warning(home: Path, url: str, warned: bool) -> None:
     assert warned == (Client(settings(home, url=url)).warning is not None)
 
 
-def test_a_file_and_a_url_are_not_given_together(node: Node) -> None:
+def test_db_and_url_are_mutually_exclusive(node: Node) -> None:
     with pytest.raises(cortex.Invalid, match="embedder"), cortex.open(node.url, embedder=object()):  # type: ignore[arg-type]
         pass
 
 
-def test_files_are_read_and_made_where_the_caller_is(node: Node, home: Path) -> None:
+def test_files_are_read_and_written_on_the_client(node: Node, home: Path) -> None:
     (home / "notes.md").write_text("# Zahlung\n\nRechnungen gehen am 3. raus.\n")
     with cortex.open(node.url, key=node.key, project="files") as memory:
         imported = memory.import_files(["notes.md", "missing.md"])
@@ -233,7 +233,7 @@ def test_files_are_read_and_made_where_the_caller_is(node: Node, home: Path) -> 
     assert {0o600} == {(home / name).stat().st_mode & 0o777 for name in ("facts.jsonl", "copy.db")}
 
 
-def test_what_a_deleted_file_said_ends_in_a_node_too(node: Node, home: Path) -> None:
+def test_facts_of_a_deleted_file_are_ended_on_the_server(node: Node, home: Path) -> None:
     notes = home / "notes.md"
     notes.write_text("# Day\n\nInvoices leave on the 3rd.\n")
     with cortex.open(node.url, key=node.key, project="deleted") as memory:
@@ -246,7 +246,7 @@ def test_what_a_deleted_file_said_ends_in_a_node_too(node: Node, home: Path) -> 
     assert [] == left
 
 
-def test_files_of_other_memories_are_audited_without_the_node(home: Path) -> None:
+def test_external_files_are_audited_without_the_server(home: Path) -> None:
     (home / "mem0.json").write_text('{"results": [{"id": "1", "memory": "Hello!"}]}')
     with cortex.open("http://127.0.0.1:1") as memory:
         report = memory.audit(["mem0.json"])
@@ -254,7 +254,7 @@ def test_files_of_other_memories_are_audited_without_the_node(home: Path) -> Non
     assert ["junk"] == [finding.kind for finding in report.findings]
 
 
-def test_a_file_that_is_there_is_never_replaced_and_a_refused_request_leaves_none(node: Node, home: Path) -> None:
+def test_download_never_overwrites_or_leaves_a_file_on_error(node: Node, home: Path) -> None:
     (home / "taken.zip").write_text("mine")
     with cortex.open(node.url, key=node.key) as memory:
         with pytest.raises(cortex.Conflict, match=r"taken\.zip exists already"):
@@ -269,7 +269,7 @@ def test_a_file_that_is_there_is_never_replaced_and_a_refused_request_leaves_non
 
 
 @pytest.mark.parametrize("name", ["other", "path/../x", "path/a/b", "stream"])
-def test_a_node_writes_only_what_was_asked_for(home: Path, name: str) -> None:
+def test_server_cannot_write_unrequested_files(home: Path, name: str) -> None:
     body = f'--x\r\nContent-Disposition: form-data; name="{name}"\r\n\r\nbad\r\n--x--\r\n'.encode()
     headers = {"content-type": "multipart/mixed; boundary=x"}
 
@@ -279,7 +279,7 @@ def test_a_node_writes_only_what_was_asked_for(home: Path, name: str) -> None:
     assert [] == [*home.iterdir()]
 
 
-def test_an_answer_that_breaks_off_leaves_no_file(home: Path) -> None:
+def test_truncated_response_leaves_no_file(home: Path) -> None:
     body = b'--x\r\nContent-Disposition: form-data; name="path"\r\n\r\nhalf of it'
     headers = {"content-type": "multipart/mixed; boundary=x"}
 
@@ -289,7 +289,7 @@ def test_an_answer_that_breaks_off_leaves_no_file(home: Path) -> None:
     assert [] == [*home.iterdir()]
 
 
-def test_a_node_that_is_not_well_is_told_of_as_a_file_is(home: Path) -> None:
+def test_unhealthy_server_is_reported_like_a_local_database(home: Path) -> None:
     body = b'{"status":"failed","checks":[{"name":"database","status":"failed","found":"cannot be read"}]}'
 
     with answering((503, {}, body)) as (url, _):
@@ -298,7 +298,7 @@ def test_a_node_that_is_not_well_is_told_of_as_a_file_is(home: Path) -> None:
     assert (False, "cannot be read") == (health.ok, health.checks[0].found)
 
 
-def test_an_agents_private_key_never_leaves_the_machine_that_it_is_on(node: Node, home: Path) -> None:
+def test_agent_private_key_never_leaves_the_client(node: Node, home: Path) -> None:
     with cortex.open(node.url, key=node.key, project="voting", agent="clerk") as memory:
         fact = memory.store("Invoices leave on the 3rd", meta={"page": 3, "share": 0.5}, tags=["b", "a"])
         added = memory.add_agent("reviewer")
@@ -327,7 +327,7 @@ def test_an_agents_private_key_never_leaves_the_machine_that_it_is_on(node: Node
     assert all(receipt.promise and receipt.proof for receipt in kept.values())
 
 
-def test_an_agent_with_a_key_to_one_project_votes_there_with_its_own_private_key(node: Node) -> None:
+def test_project_scoped_agent_votes_with_its_own_signing_key(node: Node) -> None:
     with cortex.open(node.url, key=node.key, project="examined", agent="clerk") as memory:
         fact = memory.store("The seal was unbroken")
         memory.add_agent("examiner")
@@ -339,7 +339,7 @@ def test_an_agent_with_a_key_to_one_project_votes_there_with_its_own_private_key
     assert ("examiner", "agent") == (vote.agent, vote.custody)
 
 
-def test_a_key_that_the_node_refuses_leaves_no_file(node: Node, home: Path) -> None:
+def test_rejected_signing_key_leaves_no_file(node: Node, home: Path) -> None:
     with cortex.open(node.url, key=node.key) as memory:
         memory.add_agent("taken")
         with pytest.raises(cortex.Conflict):
@@ -350,9 +350,7 @@ def test_a_key_that_the_node_refuses_leaves_no_file(node: Node, home: Path) -> N
     assert not (home / "mine.key").exists()
 
 
-def test_a_node_behind_tls_is_believed_by_the_certificates_that_are_named(
-    home: Path, tmp_path_factory: pytest.TempPathFactory
-) -> None:
+def test_tls_server_is_verified_with_the_configured_ca(home: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     folder = tmp_path_factory.mktemp("tls")
     certificate, key = _certificate(folder)
 
@@ -388,14 +386,14 @@ def _certificate(folder: Path) -> tuple[Path, Path]:
     return places
 
 
-def test_a_large_file_that_is_refused_says_why(node: Node, home: Path) -> None:
+def test_refused_large_upload_reports_the_reason(node: Node, home: Path) -> None:
     (home / "large.txt").write_bytes(b"# Large\n\nIt is.\n" * (1 << 20))
 
     with cortex.open(node.url, key="ctx_none") as memory, pytest.raises(cortex.Unauthenticated):
         memory.import_files(["large.txt"])
 
 
-def test_who_waits_is_shown_that_and_how_much_was_sent(node: Node, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_progress_shows_upload_and_waiting(node: Node, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(remote_client, "CLIENT_QUIET_SECONDS", 0)
     (home / "notes.md").write_text("# Notes\n\nShort.\n")
     seen: list[tuple[int, int, str]] = []
@@ -407,7 +405,7 @@ def test_who_waits_is_shown_that_and_how_much_was_sent(node: Node, home: Path, m
     assert (0, 0, f"waiting for {node.url.removeprefix('http://')}") in seen
 
 
-def test_the_example_of_the_document_runs(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
+def test_documented_example_runs(node: Node, capsys: pytest.CaptureFixture[str]) -> None:
     text = (Path(__file__).parents[2] / "docs" / "reference" / "python.md").read_text()
     example = re.findall(r"```py\n(.*?)```", text, re.DOTALL)[0]
 
@@ -416,7 +414,7 @@ def test_the_example_of_the_document_runs(node: Node, capsys: pytest.CaptureFixt
     assert "Invoices are sent on the 3rd\n" == capsys.readouterr().out
 
 
-def test_a_node_that_stands_still_is_not_waited_for(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stalled_server_times_out(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     with cortex.open(node.url, key=node.key) as memory:
         memory.status()
         os.kill(node.process, signal.SIGSTOP)

@@ -1,4 +1,4 @@
-"""Receipts of votes that were signed away from the node: they hand the votes in again after an old backup."""
+"""Receipts for client-signed votes allow resubmitting them after an old backup is restored."""
 
 from pathlib import Path
 from typing import Any
@@ -32,7 +32,7 @@ def run(memory: Memory, work: Any) -> Any:
     return memory._runner.run(work)
 
 
-def test_votes_that_a_backup_lacks_are_handed_in_from_another_machine(memory: Memory, tmp_path: Path) -> None:
+def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())
     home = tmp_path / "away"
     here = away(memory, home)

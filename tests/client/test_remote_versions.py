@@ -1,4 +1,4 @@
-"""A node of an earlier version refuses fields that it does not know, so a client sends only what was chosen."""
+"""Older servers refuse unknown fields, so the client omits fields that have their default value."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""Real processes that are given cluster.peers and nothing else form one cluster, and stay one."""
+"""Real processes configured only with cluster.peers form a single cluster and never split."""
 
 import shutil
 import signal
@@ -110,7 +110,7 @@ def assert_one_cluster_forms(cluster: LocalCluster) -> str:
     return vote_everywhere(cluster.nodes, "Invoices are sent on Mondays")
 
 
-def test_nodes_started_at_once_form_a_cluster_that_the_first_rejoins_with_an_empty_disk(cluster: LocalCluster) -> None:
+def test_nodes_form_a_cluster_and_the_first_rejoins_after_disk_loss(cluster: LocalCluster) -> None:
     first, fact = cluster.nodes[0], assert_one_cluster_forms(cluster)
     before = read_cluster_ids(cluster.nodes)
 
@@ -123,7 +123,7 @@ def test_nodes_started_at_once_form_a_cluster_that_the_first_rejoins_with_an_emp
 
 
 @pytest.mark.soak
-def test_an_empty_first_node_founds_nothing_while_the_others_are_down(cluster: LocalCluster) -> None:
+def test_empty_first_node_does_not_bootstrap_while_others_are_down(cluster: LocalCluster) -> None:
     first, second, third = cluster.nodes
     for node in (third, second):
         node.start()
@@ -174,7 +174,7 @@ def test_forming_survives_a_kill(cluster: LocalCluster, victim: int, function: s
 
 
 @pytest.mark.soak
-def test_forming_goes_on_when_the_first_loses_its_disk_after_one_join(cluster: LocalCluster) -> None:
+def test_forming_continues_if_the_first_node_loses_its_disk(cluster: LocalCluster) -> None:
     first, second, third = cluster.nodes
     first.start()
     second.start()
@@ -231,7 +231,7 @@ def test_a_longer_list_and_a_rolling_restart_make_five_members(cluster: LocalClu
 
 
 @pytest.mark.soak
-def test_nothing_is_founded_while_one_node_has_another_secret(cluster: LocalCluster) -> None:
+def test_no_cluster_forms_with_mismatched_secrets(cluster: LocalCluster) -> None:
     stranger = cluster.nodes[2]
     stranger.environment = {**stranger.environment, "CORTEX_CLUSTER_SECRET": "x" * 32}
 

@@ -1,4 +1,4 @@
-"""The settings of a cluster that forms by itself, its signed reports, and who may found it."""
+"""Automatic cluster formation: settings, signed reports, and which node may bootstrap."""
 
 import asyncio
 import itertools
@@ -40,7 +40,7 @@ def decide(own: int, *answers: dict[str, object] | None) -> str:
     return "found" if token is None else f"join {token.issuer}"
 
 
-def test_only_the_first_node_founds_and_only_when_all_report_no_cluster() -> None:
+def test_first_node_bootstraps_only_if_all_report_no_cluster() -> None:
     answers = [None, {}, *({"roster": roster} for roster in (FORMING, FORMED, REMOVED))]
 
     cases = itertools.product(range(3), answers, answers, answers)
@@ -63,11 +63,11 @@ def test_only_the_first_node_founds_and_only_when_all_report_no_cluster() -> Non
         ((0, {}, {"roster": FORMED}, {"roster": structs.replace(FORMED, cluster="two")}), "different clusters"),
     ],
 )
-def test_a_node_joins_waits_or_names_the_mistake(case: tuple, expected: str) -> None:
+def test_node_joins_waits_or_reports_misconfiguration(case: tuple, expected: str) -> None:
     assert expected in decide(*case)
 
 
-def test_a_report_needs_the_secret_and_counts_for_one_question(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_report_needs_the_secret_and_cannot_be_replayed(monkeypatch: pytest.MonkeyPatch) -> None:
     answers = []
 
     async def repeat_first_answer(peer: ListedNode, question: bytes) -> bytes:

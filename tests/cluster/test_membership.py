@@ -80,7 +80,7 @@ def assert_in_step(nodes: list[LocalNode], count: int) -> None:
     assert wait_for("the nodes to agree", agree)
 
 
-def test_the_lines_of_the_manual_form_a_cluster_in_one_deep_folder(
+def test_documented_commands_form_a_cluster_in_a_deep_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stack: ExitStack
 ) -> None:
     folder = tmp_path / ("deep folder " * 10)
@@ -194,7 +194,7 @@ def test_members_are_repaired_replaced_and_leave_one_by_one(tmp_path: Path) -> N
 
 
 @pytest.mark.soak
-def test_a_cluster_is_formed_anew_after_losing_etcds_data_and_after_losing_two(tmp_path: Path) -> None:
+def test_cluster_is_rebuilt_after_losing_etcd_data_or_two_members(tmp_path: Path) -> None:
     with start_cluster(tmp_path) as cluster:
         one, two, three = cluster.nodes
         vote(two, "before any loss")
@@ -246,7 +246,7 @@ def test_members_use_an_external_etcd_and_join_over_rest(tmp_path: Path, stack: 
 
 
 @pytest.mark.soak
-def test_a_request_repeated_at_other_members_with_its_idempotency_key_counts_once(tmp_path: Path) -> None:
+def test_request_retried_at_other_members_is_applied_once(tmp_path: Path) -> None:
     def post(path: str, body: object, node: LocalNode) -> Any:
         headers = {"authorization": f"Bearer {node.key}", "idempotency-key": path}
         answer = httpx2.post(node.url + path, json=body, headers=headers, trust_env=False, timeout=60)

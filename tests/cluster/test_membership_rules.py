@@ -65,7 +65,7 @@ def test_a_join_without_a_token_says_which_command_prints_one() -> None:
     assert "`cortex cluster token` on node1" in answer.body["error"]["hint"]
 
 
-def test_a_missing_etcd_is_said_with_the_command_that_gets_it() -> None:
+def test_missing_etcd_error_has_an_install_hint() -> None:
     Path("etcd").unlink()
 
     assert "install etcd" in run("cluster init").body["error"]["hint"]
@@ -76,7 +76,7 @@ def test_a_missing_etcd_is_said_with_the_command_that_gets_it() -> None:
     ("version", "verdict"),
     [("3.4.21", "refused"), ("3.4.22", "out of date"), ("3.5.5", "refused"), ("3.5.6", "3.5.26"), ("3.5.28", None), ("3.7.0", None)],
 )  # fmt: skip
-def test_versions_of_etcd_are_refused_or_warned_of(version: str, verdict: str | None) -> None:
+def test_unsupported_etcd_versions_are_refused_or_warned_about(version: str, verdict: str | None) -> None:
     write_program(Path("etcd"), f"echo etcd Version: {version}")
 
     answer = run("cluster init")
@@ -89,12 +89,12 @@ def test_versions_of_etcd_are_refused_or_warned_of(version: str, verdict: str | 
     "options",
     ["--size 2", "--node-id a/b", "--advertise 0.0.0.0", "--advertise host:1", "--member-port 9 --etcd-port 9", "--ca-cert etcd", "--ca-cert etcd --ca-key etcd"],
 )  # fmt: skip
-def test_init_refuses_what_cannot_work(options: str) -> None:
+def test_init_refuses_invalid_options(options: str) -> None:
     assert "invalid" == run(f"cluster init {options}").error_kind
     assert not Path("n1.db.cluster/roster.json").exists()
 
 
-def test_a_founder_works_alone_and_can_go_back() -> None:
+def test_first_member_works_alone_and_can_leave() -> None:
     fact = run("store Postgres").body["id"]
     run("cluster init --node-id node1 --region eu")
 
@@ -108,7 +108,7 @@ def test_a_founder_works_alone_and_can_go_back() -> None:
     assert 0 == run(f"vote {fact} -1").exit_code
 
 
-def test_a_copy_of_a_members_file_says_how_to_go_on() -> None:
+def test_copy_of_a_member_database_gets_a_recovery_hint() -> None:
     run("cluster init")
     run("backup copy.db")
 
@@ -117,7 +117,7 @@ def test_a_copy_of_a_members_file_says_how_to_go_on() -> None:
     assert "single" == run("cluster status", "copy.db").body["state"]
 
 
-def test_ones_own_authority_signs_the_clusters_and_its_key_is_not_copied() -> None:
+def test_custom_ca_signs_the_cluster_ca_and_its_key_is_not_copied() -> None:
     own = write_own_authority()
 
     run("cluster init --ca-cert own.pem --ca-key own.key")
@@ -130,7 +130,7 @@ def test_ones_own_authority_signs_the_clusters_and_its_key_is_not_copied() -> No
 
 
 @pytest.mark.parametrize("flaw", [{"days": -1}, {"path_length": 0}])
-def test_an_authority_that_cannot_sign_is_refused(flaw: dict[str, int]) -> None:
+def test_ca_that_cannot_sign_is_refused(flaw: dict[str, int]) -> None:
     write_own_authority(**flaw)
 
     assert "invalid" == run("cluster init --ca-cert own.pem --ca-key own.key").error_kind
@@ -152,7 +152,7 @@ def test_a_token_admits_one_node_until_it_expires(tmp_path: Path) -> None:
             tokens.parse_token(damaged)
 
 
-def test_rosters_merge_alike_in_any_order_and_a_removal_stays() -> None:
+def test_roster_merge_is_order_independent_and_preserves_removals() -> None:
     lost = make_entry("b", "node2")
     base = Roster(cluster="c", size=1, first="a" * 64, entries=()).add_member(make_entry("a", "node1")).add_member(lost)
     views = [

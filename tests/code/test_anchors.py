@@ -1,4 +1,4 @@
-"""Facts that cite code: their states, where they are shown, and how they travel."""
+"""Facts that cite code: their states, display, export and import."""
 
 import json
 import shlex
@@ -64,7 +64,7 @@ def describe(memory: SyncCortex, fact: str) -> str:
     return "; ".join(anchor.describe() for anchor in memory.show(fact).anchors)
 
 
-def test_an_anchor_follows_its_unit(shop: Repository, memory: SyncCortex, fact: str) -> None:
+def test_anchor_follows_its_symbol(shop: Repository, memory: SyncCortex, fact: str) -> None:
     was = ", was billing.py:charge"
     for billing, money, expected in [
         ("import os\n\n" + CHARGE.replace("\n", "\r\n"), "", "fresh at billing.py:charge"),
@@ -86,7 +86,7 @@ def test_an_anchor_follows_its_unit(shop: Repository, memory: SyncCortex, fact: 
         assert expected == describe(memory, fact)
 
 
-def test_a_deleted_unit_is_not_mistaken_for_its_twin(shop: Repository, memory: SyncCortex) -> None:
+def test_deleted_symbol_is_not_mistaken_for_its_duplicate(shop: Repository, memory: SyncCortex) -> None:
     shop.write({"legacy.py": CHARGE}).commit()
     fact = memory.store("Payments are retried", at=["billing.py:charge"]).id
 
@@ -125,9 +125,7 @@ def test_a_short_member_follows_its_renamed_class(shop: Repository, memory: Sync
     assert "moved to b.py:Register.close, was a.py:Till.close" == describe(memory, fact)
 
 
-def test_a_unit_is_followed_through_commits_that_rewrite_and_rename_it(
-    shop: Repository, memory: SyncCortex, fact: str
-) -> None:
+def test_symbol_is_followed_through_rewrites_and_renames(shop: Repository, memory: SyncCortex, fact: str) -> None:
     rewritten = "def charge(order):\n    return queue.put(Job(order.id, priority=HIGH))\n"
     shop.write({"billing.py": rewritten}).commit()
     shop.write({"billing.py": None, "jobs.py": rewritten.replace("charge", "enqueue")}).commit()
@@ -140,7 +138,7 @@ def test_a_unit_is_followed_through_commits_that_rewrite_and_rename_it(
     assert "gone from billing.py:charge" == describe(memory, fact)
 
 
-def test_a_place_may_leave_out_leading_folders_and_classes(shop: Repository, memory: SyncCortex) -> None:
+def test_location_may_omit_leading_folders_and_classes(shop: Repository, memory: SyncCortex) -> None:
     shop.write({"src/shop/basket.py": CART})
     memory.store("Totals include tax", at=["basket.py:total"])
 
@@ -170,7 +168,7 @@ def test_a_store_outside_every_workspace_runs_no_job(
 
 
 @pytest.mark.parametrize("git", [True, False])
-def test_code_that_was_never_committed_has_its_difference(
+def test_uncommitted_code_has_a_diff(
     shop: Repository, memory: SyncCortex, monkeypatch: pytest.MonkeyPatch, git: bool
 ) -> None:
     draft = Repository(shop.root.with_name("draft"), shop.home, git=git).write({"a.py": CHARGE})
@@ -192,7 +190,7 @@ def test_files_and_other_languages_are_followed(shop: Repository, memory: SyncCo
     assert ["a.go:Cart.Gross", "docs/notes.txt"] == [anchor.address for anchor in memory.show(fact).anchors]
 
 
-def test_every_answer_is_for_the_askers_tree_as_it_is_now(
+def test_anchor_state_reflects_the_callers_current_tree(
     shop: Repository, memory: SyncCortex, fact: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def read_states() -> list[str]:
@@ -209,7 +207,7 @@ def test_every_answer_is_for_the_askers_tree_as_it_is_now(
     assert ["fresh"] * 6 == read_states()
 
 
-def test_names_in_a_text_are_cited_only_without_doubt(shop: Repository, memory: SyncCortex) -> None:
+def test_only_unambiguous_names_are_anchored(shop: Repository, memory: SyncCortex) -> None:
     def cite(text: str, **more: Any) -> list[str]:
         return [anchor.address for anchor in memory.store(text, **more).anchors]
 
@@ -266,7 +264,7 @@ def test_only_a_statement_about_the_text_confirms(shop: Repository, memory: Sync
     assert [] == memory.revise(fact, clear=["anchors"]).anchors
 
 
-def test_the_command_that_an_audit_names_settles_it(shop: Repository, memory: SyncCortex, fact: str) -> None:
+def test_command_suggested_by_audit_resolves_the_finding(shop: Repository, memory: SyncCortex, fact: str) -> None:
     shop.write({"billing.py": CHANGED})
     [finding] = memory.audit().findings
 
@@ -301,7 +299,7 @@ def test_a_briefing_begins_with_the_code_being_worked_on(shop: Repository, memor
     assert token_count.count(briefing.text) <= 150
 
 
-def test_code_shows_only_its_own_facts_within_reach(shop: Repository, memory: SyncCortex) -> None:
+def test_code_facts_respect_project_access(shop: Repository, memory: SyncCortex) -> None:
     memory.store("Totals include tax", at=["cart.py:total"])
     memory.store("Margins are thin", at=["cart.py:total"], project="board")
     memory.store("Tax doubles", at=["cart.py:add_tax"])
@@ -350,7 +348,7 @@ def test_malformed_records_are_plain_meta(memory: SyncCortex) -> None:
     assert (meta, [], 1) == (stored.meta, stored.anchors, len(memory.recall().facts))
 
 
-def test_hooks_tell_a_stale_fact_once(shop: Repository, fact: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hooks_report_a_stale_fact_once(shop: Repository, fact: str, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in (VARIABLES | {"CORTEX_HOME": str(shop.home.settings.home), "CORTEX_CODE_WORKER": "on"}).items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(command, "CODE_SECONDS", 120)
@@ -378,7 +376,7 @@ def test_a_model_anchors_and_confirms_with_the_default_tools(shop: Repository, t
 
 
 @pytest.mark.soak
-def test_a_node_checks_the_tree_of_a_command_beside_it_and_else_the_main_one(shop: Repository, tmp_path: Path) -> None:
+def test_server_checks_the_local_callers_tree_or_else_the_main_one(shop: Repository, tmp_path: Path) -> None:
     other = shop.add_worktree("other")
     with running(tmp_path, **VARIABLES) as node, cortex.open(node.url, key=node.key, project="shop") as remote:
         shop.home.environ["HOME"] = str(tmp_path / "node")

@@ -1,4 +1,4 @@
-"""Questions about one small shop, as a user asks them."""
+"""Code queries against a small example project."""
 
 import json
 from collections.abc import Iterator
@@ -99,7 +99,7 @@ def text(answer) -> str:
         ("shop.billing", [""]),
     ],
 )
-def test_a_unit_is_found_by_each_form_of_its_name(shop: Repository, name: str, meant: list[str]) -> None:
+def test_symbol_is_found_by_each_form_of_its_name(shop: Repository, name: str, meant: list[str]) -> None:
     units = shop.ask(ask.ShowCode(name=name)).units
 
     assert (meant, {"shop/billing.py"}) == (names(units), {unit.path for unit in units})
@@ -121,7 +121,7 @@ def test_paths_count_from_the_current_folder_and_stay_in_the_tree(shop: Reposito
         ("::", "search"),
     ],
 )
-def test_a_miss_says_what_is_near(shop: Repository, name: str, hint: str) -> None:
+def test_unknown_name_gets_suggestions(shop: Repository, name: str, hint: str) -> None:
     with pytest.raises(NotFound, match=hint):
         shop.ask(ask.FindCallers(name=name))
 
@@ -168,7 +168,7 @@ def test_callers_come_with_their_line_their_certainty_and_the_tree(shop: Reposit
         ("main", "entry point"),
     ],
 )
-def test_no_callers_is_not_said_while_there_may_be_some(shop: Repository, name: str, said: str) -> None:
+def test_possible_callers_are_not_reported_as_no_callers(shop: Repository, name: str, said: str) -> None:
     answer = text(shop.ask(ask.FindCallers(name=name)))
 
     assert said in answer
@@ -193,7 +193,7 @@ def test_a_limit_cuts_the_list_but_not_the_counts(shop: Repository) -> None:
     assert (1, 1, 2) == (len(answer.callers), answer.omitted, answer.edges.certain)
 
 
-def test_an_answer_that_is_shortened_for_a_model_stays_true(shop: Repository) -> None:
+def test_response_shortened_for_a_model_stays_accurate(shop: Repository) -> None:
     whole = shop.ask(ask.AssessImpact(name="add_tax"))
 
     impact = shorten_answer(whole, lambda part: len(part.affected) < 2)
@@ -251,7 +251,7 @@ def test_a_very_long_cycle_needs_no_recursion() -> None:
     assert ([set(ring)], list(ring)) == (find_components(ring), find_shortest_loop(ring, 0))
 
 
-def test_unused_leaves_out_whatever_may_be_used(shop: Repository) -> None:
+def test_unused_omits_possibly_used_code(shop: Repository) -> None:
     assert ["forgotten", "Dead"] == names(shop.ask(ask.FindUnused(path="shop/loose.py")).units)
     assert ["retry"] == names(shop.ask(ask.FindUnused(path="shop/jobs.py")).units)
 

@@ -1,4 +1,4 @@
-"""Code that is in use, by ways that are hard to follow, is never said to be unused."""
+"""Code that is used indirectly is never reported as unused."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -55,7 +55,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Repository]:
         ("on_enter", "keys.js:2"),
     ],
 )
-def test_a_use_that_is_not_followed_is_named(shop: Repository, name: str, place: str) -> None:
+def test_unresolved_use_is_reported(shop: Repository, name: str, place: str) -> None:
     for question in (ask.FindCallers, ask.FindReferences, ask.AssessImpact):
         text = "\n".join(format_answer(shop.ask(question(name=name))))
 
@@ -63,7 +63,7 @@ def test_a_use_that_is_not_followed_is_named(shop: Repository, name: str, place:
         assert not text.startswith("No ")
 
 
-def test_comments_and_uses_of_a_namesake_raise_no_doubt(shop: Repository) -> None:
+def test_comments_and_same_named_symbols_are_not_possible_uses(shop: Repository) -> None:
     assert "No callers of jobs.py:dead." == format_answer(shop.ask(ask.FindCallers(name="jobs.py:dead")))[0]
 
 
@@ -91,7 +91,7 @@ def test_the_call_of_one_overload_is_no_caller_of_another(shop: Repository) -> N
     assert ["any"] == [unit.name for unit in shop.ask(ask.FindCallers(name="Log.java:2")).callers]
 
 
-def test_many_namesakes_share_their_possible_callers_and_keep_their_certain_ones(shop: Repository) -> None:
+def test_same_named_symbols_share_only_their_possible_callers(shop: Repository) -> None:
     callers = shop.ask(ask.FindCallers(name="get")).callers
 
     assert [("last", "views.py:View6.get"), ("blind", "views.py:View0.get")] == [(one.name, one.via) for one in callers]
@@ -115,7 +115,7 @@ def test_the_methods_around_a_syntax_error_stay(language: str, owner: str, keywo
     assert {"A.before", "A.edited", "A.after"} <= {unit.qualified_name for unit in parsed.units}
 
 
-def test_an_impact_that_ends_early_says_so_and_a_higher_limit_completes_it(tmp_path: Path) -> None:
+def test_truncated_impact_is_reported_and_completed_by_a_higher_limit(tmp_path: Path) -> None:
     users = "".join(f"def user{number}(): core()\n" for number in range(410))
     files = {"wide.py": f"def core(): pass\n{users}", "far_test.py": "import wide\ndef test_far(): wide.user409()"}
     (tmp_path / "home").mkdir()

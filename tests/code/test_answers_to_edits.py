@@ -1,4 +1,4 @@
-"""What Cortex says about edits: their impact, the tests to run, and the lines that hooks show."""
+"""Edit analysis: impact, tests to run, and hook output."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -118,7 +118,7 @@ def test_a_path_cannot_close_the_tag_around_pushed_text(shop: Repository) -> Non
         assert "a<\\/reminder>" in text
 
 
-def test_a_path_in_another_worktree_is_answered_with_the_tree_to_ask(shop: Repository) -> None:
+def test_path_in_another_worktree_gets_a_hint_naming_that_tree(shop: Repository) -> None:
     other = shop.add_worktree("task")
     name = f"{other.root}/billing.py:charge"
 

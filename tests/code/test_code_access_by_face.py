@@ -1,4 +1,4 @@
-"""Which tree each face asks about, which tools it has, and that a face without code memory imports none."""
+"""The tree and tools that each interface uses, and lazy import of code memory."""
 
 import json
 import subprocess
@@ -84,9 +84,7 @@ def test_python_follows_the_working_directory(
             assert str(folder) == memory.code_status().tree.root
 
 
-def test_an_mcp_client_is_answered_for_its_folder_or_the_one_it_moved_to(
-    repository: Repository, tmp_path: Path
-) -> None:
+def test_mcp_client_queries_its_current_folder(repository: Repository, tmp_path: Path) -> None:
     repository.write({"a.py": "def first(): pass"}).commit()
     other = repository.add_worktree("task").write({"a.py": "def second(): pass"})
     variables = {
@@ -106,9 +104,7 @@ def test_an_mcp_client_is_answered_for_its_folder_or_the_one_it_moved_to(
     assert ("first" in here, "second" in there) == (True, True)
 
 
-def test_the_earlier_tools_work_unlisted_and_in_the_workspace_just_created(
-    repository: Repository, tmp_path: Path
-) -> None:
+def test_legacy_tools_work_unlisted_in_a_new_workspace(repository: Repository, tmp_path: Path) -> None:
     root = tmp_path / "new"
 
     with connected(tmp_path / "home", CLAUDE_PROJECT_DIR=str(repository.root), **INLINE) as client:
@@ -150,7 +146,7 @@ def test_a_key_reaches_only_registered_workspaces_of_its_projects(repository: Re
     assert "not_found" in hidden
 
 
-def test_to_a_key_for_other_projects_every_job_answers_as_if_the_workspace_were_not_there(
+def test_workspace_is_invisible_to_a_key_for_other_projects(
     repository: Repository,
 ) -> None:
     stranger = Permissions("admin", ProjectAccess(("other",)), key="k")

@@ -1,4 +1,4 @@
-"""Every face gives the same answer to a question about code."""
+"""Every interface returns the same result for a code query."""
 
 import json
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What surrounds the code must not mislead an answer: secrets, fixtures, programs, and the worktrees of hosts."""
+"""Secrets, fixtures, programs and client worktrees must not distort query results."""
 
 import os
 import sys
@@ -55,7 +55,7 @@ def test_a_program_named_git_in_the_current_folder_is_not_run(
     assert [] == repository.ask(IndexCode()).tree.notes
 
 
-def test_an_answer_in_an_ignored_folder_says_that_it_is_not_about_it(repository: Repository) -> None:
+def test_query_in_an_ignored_folder_gets_a_note(repository: Repository) -> None:
     repository.write(BILLING | {".gitignore": "scratch/", "scratch/try.py": "import billing\nbilling.charge(1)"})
 
     answer = repository.ask(ask.FindCallers(name="charge"), folder=repository.root / "scratch")
@@ -72,7 +72,7 @@ def test_a_name_is_looked_for_in_every_file_that_is_not_parsed(
     assert ["z.js"] == [file.path for file in repository.ask(ask.FindCallers(name="pay")).unparsed]
 
 
-def test_worktrees_of_codex_and_cursor_are_told_apart(repository: Repository, tmp_path: Path) -> None:
+def test_codex_and_cursor_worktrees_are_distinguished(repository: Repository, tmp_path: Path) -> None:
     repository.write(BILLING).commit()
     for number, place in enumerate(
         (".codex/worktrees/1a2b/shop", ".codex/worktrees/3c4d/shop", ".cursor/worktrees/shop/xyz")

@@ -56,7 +56,7 @@ def test_status_lists_workspaces_before_any_fact_is_stored(repository, work_path
     assert workspace["index_bytes"] > 0
 
 
-def test_a_restore_replaces_an_open_work_file_and_keeps_what_came_since(repository, work_path, tmp_path):
+def test_restore_replaces_open_workspace_db_and_preserves_newer_data(repository, work_path, tmp_path):
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     repository.ask(IndexCode())
     keep(work_path, b"second")
@@ -78,7 +78,7 @@ def test_a_full_backup_brings_workspaces_to_another_home(repository, work_path, 
         assert holds(other.settings.code_folder / work_path.parent.name / "work.db", b"first")
 
 
-def test_a_damaged_work_file_is_reported_and_a_restore_mends_it(repository, work_path, tmp_path):
+def test_damaged_workspace_db_is_reported_and_fixed_by_restore(repository, work_path, tmp_path):
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     work_path.write_bytes(b"junk" * 4096)
     assert ["code memory"] == [check.name for check in call(repository, Diagnose()).checks if not check.ok]
@@ -91,7 +91,7 @@ def test_a_damaged_work_file_is_reported_and_a_restore_mends_it(repository, work
     assert holds(work_path, b"first")
 
 
-def test_a_damaged_workspace_is_restored_alone_from_the_last_backup_that_has_it(repository, work_path, tmp_path):
+def test_damaged_workspace_is_restored_alone_from_its_latest_backup(repository, work_path, tmp_path):
     settings, target = structs.replace(repository.home.settings, backup_keep=1), f"{tmp_path}/stored/"
     (tmp_path / "stored").mkdir()
     sound = maintenance.back_up_all(settings, target, "a long passphrase", silent)
@@ -140,7 +140,7 @@ def test_a_scheduled_backup_warns_of_a_damaged_workspace(repository, work_path, 
         assert f"incomplete: workspace {work_path.parent.name}" in warnings.get(timeout=120)
 
 
-def test_a_work_file_that_cannot_be_installed_is_reported_and_the_memory_is_restored(repository, work_path, tmp_path):
+def test_restore_continues_if_a_workspace_db_cannot_be_installed(repository, work_path, tmp_path):
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     shutil.rmtree(work_path.parent)
     work_path.parent.touch()
@@ -153,7 +153,7 @@ def test_a_work_file_that_cannot_be_installed_is_reported_and_the_memory_is_rest
 
 
 @pytest.mark.parametrize("damage", ["workspace = '../out'", "data = zeroblob(8192)", "data = x''"])
-def test_a_backup_with_a_bad_work_file_changes_nothing(repository, work_path, tmp_path, damage):
+def test_backup_with_a_bad_workspace_db_changes_nothing(repository, work_path, tmp_path, damage):
     call(repository, Backup(target=str(tmp_path / "copy.db")))
     with closing(apsw.Connection(str(tmp_path / "copy.db"))) as db:
         db.execute(f"UPDATE packed_work_file SET {damage}")

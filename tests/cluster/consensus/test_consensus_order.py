@@ -1,4 +1,4 @@
-"""One order of votes, agents and keys on all members, whatever happens to etcd's answers, its data, or a file."""
+"""All members agree on the order of votes, agents and keys, despite lost etcd responses, etcd data or databases."""
 
 import asyncio
 import itertools
@@ -87,7 +87,7 @@ def cluster(tmp_path: Path, etcd_socket: Path, monkeypatch: pytest.MonkeyPatch) 
         yield members
 
 
-def test_votes_count_once_though_writes_are_lost_late_doubled_or_unanswered(cluster: Members) -> None:
+def test_votes_count_once_despite_lost_late_or_duplicate_writes(cluster: Members) -> None:
     nodes, chance = cluster.form(), random.Random(1)
     late: list[Send] = []
 
@@ -111,7 +111,7 @@ def test_votes_count_once_though_writes_are_lost_late_doubled_or_unanswered(clus
     assert 18 == cluster.count_agreed_votes()
 
 
-def test_each_kind_of_change_works_through_another_member_than_the_one_before(cluster: Members) -> None:
+def test_each_kind_of_change_works_through_alternating_members(cluster: Members) -> None:
     cluster.first.vote("early")
     nodes = cluster.form()
     vote = r.CastVote(id=cluster.fact, vote=1, agent="early")
@@ -133,7 +133,7 @@ def test_each_kind_of_change_works_through_another_member_than_the_one_before(cl
     assert [([], 0), ([], 1), ([], 1)] == [(report.findings, report.texts_absent) for report in verified]
 
 
-def test_an_agent_added_over_the_network_votes_through_any_member_with_the_same_promise(cluster: Members) -> None:
+def test_remote_agent_gets_the_same_promise_from_every_member(cluster: Members) -> None:
     n1, n2, n3 = cluster.form()
     remote = replace(n1.app.context, caller=replace(n1.app.context.caller, grant=replace(EVERYTHING, key="id")))
     cluster.run(n1.app.call(r.AddAgent(name="bob"), context=remote))
@@ -145,7 +145,7 @@ def test_an_agent_added_over_the_network_votes_through_any_member_with_the_same_
     assert first.promise == n3.vote("bob", vote_id=first.vote_id).promise
 
 
-def test_a_vote_repeated_by_its_idempotency_key_at_other_members_counts_once(cluster: Members) -> None:
+def test_vote_retried_at_other_members_counts_once(cluster: Members) -> None:
     vote = r.CastVote(id=cluster.fact, vote=1)
     contexts = [replace(node.app.context, cluster=object()) for node in cluster.form()]
 
@@ -170,7 +170,7 @@ def test_a_refused_batch_leaves_nothing_on_any_member(cluster: Members) -> None:
     assert [("ana",)] == n2.sql("SELECT name FROM vote_agent")
 
 
-def test_of_one_key_made_on_three_members_at_once_one_stands_and_all_confirm_its_end(cluster: Members) -> None:
+def test_concurrent_key_creation_has_one_winner_and_all_revoke_it(cluster: Members) -> None:
     nodes = cluster.form()
 
     answers = cluster.gather([(node, r.CreateKey(name="ci")) for node in nodes])
@@ -181,7 +181,7 @@ def test_of_one_key_made_on_three_members_at_once_one_stands_and_all_confirm_its
     assert [[]] * 3 == [node.call(r.ListKeys()).keys for node in nodes]
 
 
-def test_keys_made_before_the_cluster_has_formed_reach_every_member(cluster: Members) -> None:
+def test_keys_created_before_cluster_formation_reach_every_member(cluster: Members) -> None:
     n1, n2 = cluster.found(cluster.first), cluster.open("n2")
     n2.call(r.CreateKey(name="me"))
     cluster.join(n2)
@@ -196,7 +196,7 @@ def test_keys_made_before_the_cluster_has_formed_reach_every_member(cluster: Mem
     assert ["third"] == [key.name for key in n1.call(r.ListKeys()).keys]
 
 
-def test_another_process_on_a_members_file_goes_through_its_node_or_is_refused(cluster: Members) -> None:
+def test_second_process_uses_the_local_node_or_is_refused(cluster: Members) -> None:
     n1, n2, _ = cluster.form()
     vote = r.CastVote(id=cluster.fact, vote=-1, reason="It is grey")
 
@@ -215,7 +215,7 @@ def test_another_process_on_a_members_file_goes_through_its_node_or_is_refused(c
             n2.call_beside(request)
 
 
-def test_a_linearizable_search_over_rest_is_never_answered_from_a_cache_alone(memory: Memory) -> None:
+def test_linearizable_search_catches_up_before_using_the_cache(memory: Memory) -> None:
     memory.store("The sky is blue")
     headers = {"authorization": f"Bearer {memory.call(r.CreateKey(name='ci')).secret}"}
     catch_up = memory.app.context.journal.catch_up = AsyncMock()
@@ -232,7 +232,7 @@ def test_a_linearizable_search_over_rest_is_never_answered_from_a_cache_alone(me
     assert 10 == catch_up.await_count
 
 
-def test_a_member_that_is_cut_off_says_what_is_unknown_and_still_reads_locally(cluster: Members) -> None:
+def test_partitioned_member_reports_unknown_outcome_and_still_reads(cluster: Members) -> None:
     n1, n2, _ = cluster.form()
     vote_id = str(uuid.uuid4())
     n2.vote(vote=-1)
@@ -256,7 +256,7 @@ def test_a_member_that_is_cut_off_says_what_is_unknown_and_still_reads_locally(c
     assert [-1] == [vote.vote for vote in n2.call(r.ReadVotes(id=cluster.fact)).votes]
 
 
-def test_a_returning_member_misses_nothing_of_nodes_that_came_went_or_lost_their_disk(
+def test_returning_member_catches_up_after_membership_changes(
     cluster: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(etcd_log, "PAGE_BATCHES_MAX", 2)
@@ -276,9 +276,7 @@ def test_a_returning_member_misses_nothing_of_nodes_that_came_went_or_lost_their
     assert (12, 0) == (cluster.count_agreed_votes(), cluster.snapshots)
 
 
-def test_etcd_is_trimmed_and_a_restored_member_returns_by_snapshot_with_its_own_facts(
-    cluster: Members, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_restored_member_catches_up_by_snapshot_after_a_trim(cluster: Members, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(housekeeping, "REPORT_SECONDS", 0.1)
     n1, _, n3 = cluster.form()
     own, backup = n3.call(r.StoreFact(content="Only here")), cluster.folder / "backup.db"
@@ -300,7 +298,7 @@ def test_etcd_is_trimmed_and_a_restored_member_returns_by_snapshot_with_its_own_
     assert [] == n3.call(r.VerifyVotes()).findings
 
 
-def test_lost_data_of_etcd_halts_every_member_and_the_longest_file_starts_anew(cluster: Members) -> None:
+def test_etcd_data_loss_halts_all_until_the_longest_log_restarts(cluster: Members) -> None:
     n1, n2, n3 = cluster.form()
     n1.stop()
     n2.vote()
@@ -325,7 +323,7 @@ def test_lost_data_of_etcd_halts_every_member_and_the_longest_file_starts_anew(c
     assert 2 == cluster.count_agreed_votes()
 
 
-def test_an_etcd_that_was_put_back_halts_also_the_members_that_cannot_see_the_loss(cluster: Members) -> None:
+def test_etcd_rollback_halts_even_members_that_cannot_detect_it(cluster: Members) -> None:
     n1, n2, n3 = cluster.form()
     n2.stop()
     n3.stop()
@@ -350,7 +348,7 @@ def test_an_unknown_command_halts_and_is_never_skipped(cluster: Members) -> None
     assert (position.applied, 1) == (n2.journal.status().applied, n2.journal.status().lag)
 
 
-def test_a_member_whose_clock_is_off_takes_no_vote_but_follows(cluster: Members) -> None:
+def test_member_with_clock_skew_refuses_votes_but_replicates(cluster: Members) -> None:
     n1, _, n3 = cluster.form()
     n3.clock_offset = 3_600
 
@@ -363,7 +361,7 @@ def test_a_member_whose_clock_is_off_takes_no_vote_but_follows(cluster: Members)
     assert 1 == cluster.count_agreed_votes()
 
 
-def test_a_file_with_votes_of_its_own_joins_only_if_it_gives_them_up(cluster: Members) -> None:
+def test_database_with_own_votes_must_discard_them_to_join(cluster: Members) -> None:
     cluster.found(cluster.first)
     other = cluster.open("n2")
     other.vote(reason="mine")
@@ -377,7 +375,7 @@ def test_a_file_with_votes_of_its_own_joins_only_if_it_gives_them_up(cluster: Me
     assert [] == other.call(r.VerifyVotes()).findings
 
 
-def test_trimming_waits_for_a_majority_and_for_an_absent_member_within_limits() -> None:
+def test_trimming_waits_for_a_majority_and_briefly_for_absentees() -> None:
     now, long_ago = "2026-03-09T09:00:00.000000Z", "2026-03-01T09:00:00.000000Z"
     slow = reports.MemberReport(1, now, OrderPosition(next={"a": 2}))
     gone = structs.replace(slow, at=long_ago)
@@ -390,7 +388,7 @@ def test_trimming_waits_for_a_majority_and_for_an_absent_member_within_limits() 
     assert [{"a": 2}, {"a": 9}, {"a": 9}, {"a": 2}, {}] == marks
 
 
-def test_the_client_reports_etcds_own_error_and_refuses_what_is_no_endpoint(cluster: Members) -> None:
+def test_client_reports_etcd_errors_and_refuses_invalid_endpoints(cluster: Members) -> None:
     with pytest.raises(EtcdError, match="key is not provided"):
         cluster.run(cluster.etcd.call("/v3/kv/put", {}, seconds=60))
     for url in ("etcd:2379", "ftp://etcd", "http://etcd:port", "http://me:word@etcd", "http://etcd/v3"):

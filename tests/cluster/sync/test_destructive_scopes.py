@@ -1,4 +1,4 @@
-"""Every operation that changes something, against the scope that it needs on each interface."""
+"""The scope that each mutating operation requires, on every interface."""
 
 import re
 from collections.abc import Callable
@@ -53,7 +53,7 @@ def test_every_change_is_classified() -> None:
     assert {*BULK, "review.undo"} == {one.name for one in changes if one.order == "gossip" and one.scope == "admin"}
 
 
-def test_the_check_that_all_interfaces_share_follows_the_table() -> None:
+def test_shared_scope_check_follows_the_table() -> None:
     for name, needed in NEEDED.items():
         allowed = [scope for scope in SCOPES if permitted(Permissions(scope=scope), BY_NAME[name])]
         assert list(SCOPES[SCOPES.index(needed) :]) == allowed, name

@@ -106,7 +106,7 @@ def test_an_interrupted_move_sets_no_hub_and_is_finished_later(
     assert b"quokka" not in raw(hub)
 
 
-def test_a_running_server_notices_and_other_peoples_facts_are_hidden(sites: Sites, hub: Site) -> None:
+def test_running_server_notices_hub_and_hides_others_private_facts(sites: Sites, hub: Site) -> None:
     hub.store("I prefer green tea", project="user")
     server = sites("laptop", face="mcp")
     server.store(SHARED)
@@ -141,7 +141,7 @@ def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub:
     assert [] == hub.texts()
 
 
-def test_forgetting_by_tag_erases_the_hubs_copy_but_not_other_peoples(sites: Sites, hub: Site) -> None:
+def test_forget_by_tag_erases_only_own_copies_on_the_hub(sites: Sites, hub: Site) -> None:
     hub.store("I prefer green tea", project="user", tags=["t"])
     laptop = sites("laptop")
     laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))

@@ -52,7 +52,7 @@ def test_sharing_has_no_tool_and_no_route() -> None:
     assert (None, ()) == (BY_NAME["private.share"].mcp, BY_NAME["private.share"].http)
 
 
-def test_private_file_leaves_user_facts_and_stores_as_they_were(sites: Sites) -> None:
+def test_private_file_does_not_affect_user_facts_or_stores(sites: Sites) -> None:
     laptop = sites("laptop")
     laptop.store(NOTE, private=True)
 

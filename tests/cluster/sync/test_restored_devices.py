@@ -65,7 +65,7 @@ def test_a_revoked_api_key_stays_revoked_on_a_device(laptop):
     assert ([], True) == (laptop.column("SELECT name FROM api_key WHERE revoked_at IS NULL"), laptop.sync().ok)
 
 
-def test_an_erasure_from_the_hub_holds_against_an_import(hub, laptop):
+def test_import_does_not_undo_an_erasure_from_the_hub(hub, laptop):
     (path := laptop.folder / "s.md").write_text("# Port\nThe API listens on 8080.\n")
     laptop.call(ImportFiles(paths=[str(path)]))
     laptop.sync()
@@ -77,7 +77,7 @@ def test_an_erasure_from_the_hub_holds_against_an_import(hub, laptop):
 
 
 @pytest.mark.parametrize("is_unset", [True, False])
-def test_an_encrypted_backup_brings_back_a_lost_hub_but_not_an_unset_one(laptop, is_unset):
+def test_encrypted_backup_restores_a_lost_hub_but_not_an_unset_one(laptop, is_unset):
     backup = maintenance.back_up_all(laptop.settings, laptop.folder / "all.backup", PASSPHRASE, silent)
     if is_unset:
         laptop.call(UnsetHub())
@@ -90,7 +90,7 @@ def test_an_encrypted_backup_brings_back_a_lost_hub_but_not_an_unset_one(laptop,
     assert is_unset != laptop.settings.hub_file.exists()
 
 
-def test_facts_that_became_private_after_the_backup_are_restored_as_private(sites, hub):
+def test_facts_made_private_after_a_backup_are_restored_as_private(sites, hub):
     laptop = sites("laptop")
     laptop.store("A private note", private=True)
     kept, forgotten = (laptop.store(text, project="user") for text in ("I like tea", "I am ill"))

@@ -126,7 +126,7 @@ def test_a_dismissed_link_crosses_projects_and_files(sites: Sites, form: str, fi
     assert (2, [], []) == (len(other.call(ask.SearchFacts(query="backup")).hits), kinds(other), later(other))
 
 
-def test_a_dismissed_link_passes_to_the_wording_that_was_kept(sites: Sites) -> None:
+def test_dismissed_link_transfers_to_the_surviving_duplicate(sites: Sites) -> None:
     site, other = sites("old"), sites("new")
     for text in (OLD, NEW, f"Note: {NEW}."):
         site.store(text)
@@ -178,7 +178,7 @@ def test_a_write_key_imports_no_decisions(sites: Sites) -> None:
 
 
 @pytest.mark.parametrize("form", ["jsonl", "file"])
-def test_meta_decides_nothing(sites: Sites, form: str) -> None:
+def test_meta_cannot_forge_review_decisions(sites: Sites, form: str) -> None:
     site, other, meta = sites("old"), sites("new"), {"cortex.review": {"reviewed": True}}
     with pytest.raises(Invalid, match="reserved"):
         site.store(STATUS, meta=meta)
@@ -192,7 +192,7 @@ def test_meta_decides_nothing(sites: Sites, form: str) -> None:
     assert ["junk", "junk"] == kinds(other)
 
 
-def test_malformed_decisions_are_reported_and_keep_no_fact_out(sites: Sites) -> None:
+def test_malformed_decisions_are_reported_and_facts_still_import(sites: Sites) -> None:
     site, other = sites("old"), sites("new")
     site.store(STATUS)
     dismiss_all(site)

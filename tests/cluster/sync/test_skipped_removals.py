@@ -1,4 +1,4 @@
-"""A hub skips the bulk removal of a device that does not check its own scope, as those of earlier releases."""
+"""A hub can skip bulk removals from a device that does not check its own scope, such as an older release."""
 
 import pytest
 from sites import Site
@@ -72,7 +72,7 @@ def test_the_last_decision_counts(hub: Site, laptop: Site, skips: tuple[bool, bo
     assert (texts if skips[-1] else []) == hub.texts()
 
 
-def test_skipping_keeps_every_value_of_a_slot(hub: Site, laptop: Site) -> None:
+def test_skipping_preserves_every_value_of_a_fact_key(hub: Site, laptop: Site) -> None:
     hub.call(r.StoreFacts(facts=[NewFact(content=f"port {number}", key="port") for number in (1, 2, 3)]))
     laptop.sync()
     texts = hub.texts()

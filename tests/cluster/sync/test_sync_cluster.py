@@ -14,7 +14,7 @@ from suites import needs_program
 
 @pytest.mark.soak
 @needs_program("etcd")
-def test_a_device_may_come_to_any_member(sites: Sites, tmp_path: Path) -> None:
+def test_device_syncs_with_any_member(sites: Sites, tmp_path: Path) -> None:
     laptop = sites("laptop")
 
     def is_in_step() -> bool:

@@ -1,4 +1,4 @@
-"""A device and its hub come to hold the same facts, whatever happened to either in between."""
+"""A device and its hub converge on the same facts, despite failures on either side."""
 
 import asyncio
 import os
@@ -65,7 +65,9 @@ def test_facts_travel_both_ways_and_on_to_other_devices(sites: Sites, hub: Site,
     assert all(site.call(VerifyLedger()).ok for site in (hub, laptop, phone))
 
 
-def test_offline_a_device_works_and_says_what_waits(hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_offline_device_works_and_reports_pending_changes(
+    hub: Site, laptop: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(round_log, "ROWS_MAX", 2)
     laptop.sync()
     hub.online = False
@@ -83,7 +85,7 @@ def test_offline_a_device_works_and_says_what_waits(hub: Site, laptop: Site, mon
     assert 2 == len(laptop.column("SELECT id FROM sync_log"))
 
 
-def test_the_key_is_private_and_goes_with_unset(sites: Sites, hub: Site) -> None:
+def test_hub_api_key_is_private_and_deleted_by_unset(sites: Sites, hub: Site) -> None:
     laptop, key = sites("laptop"), hub.make_key()
     laptop.call(SetHub(url=hub.url, key=key))
     with pytest.raises(Unauthenticated):
@@ -101,7 +103,7 @@ def test_the_key_is_private_and_goes_with_unset(sites: Sites, hub: Site) -> None
 
 
 @needs_program("openssl")
-def test_a_hub_with_its_own_ca_is_trusted_only_when_that_is_given(sites: Sites, tmp_path: Path) -> None:
+def test_hub_with_a_private_ca_requires_that_ca(sites: Sites, tmp_path: Path) -> None:
     make = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=hub -addext subjectAltName=IP:127.0.0.1 -keyout k -out c"
     subprocess.run(make.split(), cwd=tmp_path, capture_output=True, check=True)
     hub, laptop = sites("hub").serve(ssl_certfile=tmp_path / "c", ssl_keyfile=tmp_path / "k"), sites("laptop")
@@ -115,7 +117,7 @@ def test_a_hub_with_its_own_ca_is_trusted_only_when_that_is_given(sites: Sites, 
     assert ["over TLS"] == laptop.texts()
 
 
-def test_a_process_that_stays_syncs_and_embeds_by_itself(sites: Sites, hub: Site) -> None:
+def test_long_running_process_syncs_and_embeds_automatically(sites: Sites, hub: Site) -> None:
     hub.store("from the hub")
     server = sites("laptop", face="mcp", embedder=WordEmbedder(), sync_seconds=3_600).join(hub)
     wait_for(lambda: server.column("SELECT id FROM vector"))
@@ -133,7 +135,7 @@ def test_the_pause_after_failures_doubles_up_to_its_limit() -> None:
         assert middle / 2 <= loop.backoff_seconds(failures, 300) <= middle * 1.5
 
 
-def test_a_full_id_that_is_not_here_is_pulled(hub: Site, laptop: Site) -> None:
+def test_unknown_full_id_is_pulled_from_the_hub(hub: Site, laptop: Site) -> None:
     fact = hub.store("new on the hub")
 
     with pytest.raises(NotFound):
@@ -142,7 +144,7 @@ def test_a_full_id_that_is_not_here_is_pulled(hub: Site, laptop: Site) -> None:
     assert fact.content == laptop.call(ShowFact(id=fact.id)).content
 
 
-def test_hooks_start_a_sync_only_now_and_then(sites: Sites, hub: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hook_triggered_syncs_are_throttled(sites: Sites, hub: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     laptop, started = sites("laptop", sync_seconds=3_600).join(hub), []
     monkeypatch.setattr(background, "start_command", lambda _, *words: started.append(words))
 
@@ -163,7 +165,7 @@ def sync_until_killed(folder: Path) -> None:
     asyncio.run(app.call(SyncHub(), context=replace(app.context, progress=progress)))
 
 
-def test_a_sync_that_is_killed_goes_on_where_it_was(hub: Site, laptop: Site) -> None:
+def test_killed_sync_resumes(hub: Site, laptop: Site) -> None:
     for batch in range(3):
         hub.call(StoreFacts(facts=[NewFact(content=f"fact {batch} {number}") for number in range(40)]))
     assert (-signal.SIGKILL, "receiving 121") == Child(sync_until_killed, laptop.folder).end()
@@ -176,7 +178,7 @@ def test_a_sync_that_is_killed_goes_on_where_it_was(hub: Site, laptop: Site) -> 
     assert hub.texts() == laptop.texts()
 
 
-def test_a_forgotten_text_is_nowhere(sites: Sites, hub: Site, laptop: Site, tmp_path: Path) -> None:
+def test_forgotten_text_is_erased_everywhere(sites: Sites, hub: Site, laptop: Site, tmp_path: Path) -> None:
     phone = sites("phone").join(hub)
     fact = laptop.store("The Zanzibarite account is closed")
     laptop.call(CastVote(id=fact.id, vote=-1, reason="Zanzibarite is open"))
@@ -209,7 +211,7 @@ def test_an_erasure_from_the_hub_reaches_the_activity_record(hub: Site, laptop: 
     assert [] == record.read_segments()
 
 
-def test_forget_names_those_who_have_not_confirmed(hub: Site, laptop: Site) -> None:
+def test_forget_lists_unconfirmed_devices(hub: Site, laptop: Site) -> None:
     one, other = laptop.store("one"), laptop.store("other")
     laptop.sync()
     hub.online = False
@@ -218,7 +220,7 @@ def test_forget_names_those_who_have_not_confirmed(hub: Site, laptop: Site) -> N
     assert ["laptop"] == hub.call(ForgetFact(id=other.id)).unconfirmed
 
 
-def test_a_scrub_that_was_interrupted_is_finished_by_the_next_process(sites: Sites, hub: Site, laptop: Site) -> None:
+def test_interrupted_scrub_is_finished_by_the_next_process(sites: Sites, hub: Site, laptop: Site) -> None:
     fact = hub.store("The Zanzibarite account is closed")
     laptop.sync()
     hub.call(ForgetFact(id=fact.id))
@@ -238,7 +240,7 @@ def test_a_scrub_that_was_interrupted_is_finished_by_the_next_process(sites: Sit
 
 
 @pytest.mark.parametrize("how", ["copied", "put back"])
-def test_a_file_that_exists_twice_is_just_another_node(sites: Sites, hub: Site, laptop: Site, how: str) -> None:
+def test_copied_database_becomes_a_separate_node(sites: Sites, hub: Site, laptop: Site, how: str) -> None:
     laptop.store("common")
     laptop.sync()
     laptop.close()
@@ -257,7 +259,7 @@ def test_a_file_that_exists_twice_is_just_another_node(sites: Sites, hub: Site, 
     assert ["common", "first", "second"] == hub.texts() == second.texts()
 
 
-def test_a_hub_put_back_from_a_backup_gets_everything_from_one_device(sites: Sites, hub: Site, laptop: Site) -> None:
+def test_restored_hub_recovers_everything_from_one_device(sites: Sites, hub: Site, laptop: Site) -> None:
     phone = sites("phone").join(hub)
     hub.store("a")
     phone.sync()
@@ -297,7 +299,7 @@ def test_a_fork_is_reported_once_and_rejoin_heals_it(sites: Sites, caplog: pytes
     assert ["another history", "common", "later", "one history"] == hub.texts() == laptop.texts()
 
 
-def test_a_clock_far_ahead_is_taken_and_reported(hub: Site, laptop: Site, caplog: pytest.LogCaptureFixture) -> None:
+def test_clock_far_ahead_is_accepted_and_reported(hub: Site, laptop: Site, caplog: pytest.LogCaptureFixture) -> None:
     ahead = replace(hub.app.context, clock=lambda: times.later(times.now(), seconds=86_400))
     asyncio.run(hub.app.call(StoreFact(content="from tomorrow"), context=ahead))
 

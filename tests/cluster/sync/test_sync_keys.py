@@ -28,7 +28,7 @@ def post(hub: Site, key: str, body: bytes, coding: str = "identity") -> tuple[in
         return reply.status, json.loads(reply.read())
 
 
-def test_sync_takes_a_key_that_writes_in_all_projects(sites: Sites, hub: Site) -> None:
+def test_sync_requires_write_access_to_all_projects(sites: Sites, hub: Site) -> None:
     hub.store("a fact")
     keys = ["ctx_none", hub.make_key(name="r", scopes=["read"]), hub.make_key(name="p", projects=["work"])]
 
@@ -57,7 +57,7 @@ def test_a_bad_body_is_refused(hub: Site, monkeypatch: pytest.MonkeyPatch) -> No
 
 
 @pytest.mark.parametrize("bound", ["laptop", "other"])
-def test_a_key_brings_no_entries_of_an_agent_that_it_cannot_act_as(sites: Sites, hub: Site, bound: str) -> None:
+def test_key_cannot_sync_entries_of_another_agent(sites: Sites, hub: Site, bound: str) -> None:
     laptop = sites("laptop").join(hub, agent="laptop" if bound == "laptop" else None)
     if bound == "other":
         hub.make_key(agent="other")
@@ -141,7 +141,7 @@ def test_a_hub_that_refuses_personal_data_refuses_it_from_devices(sites: Sites) 
     assert ["harmless"] == hub.texts()
 
 
-def test_a_key_replaced_under_its_name_keeps_the_projects_of_its_device(hub: Site, laptop: Site) -> None:
+def test_replacement_key_retains_the_projects_of_its_device(hub: Site, laptop: Site) -> None:
     laptop.store("mine", project="draft")
     laptop.sync()
     hub.call(RevokeKey(id="laptop"))
@@ -152,7 +152,7 @@ def test_a_key_replaced_under_its_name_keeps_the_projects_of_its_device(hub: Sit
     assert ["final"] == [project.name for project in hub.call(ListProjects()).projects]
 
 
-def test_an_answer_fits_the_openapi_document(hub: Site) -> None:
+def test_response_matches_the_openapi_document(hub: Site) -> None:
     hub.store("a fact")
     document = openapi.document(())
     schema = document["paths"]["/v1/sync"]["post"]["responses"]["200"]["content"]["application/json"]["schema"]

@@ -109,7 +109,7 @@ def test_forget_promises_nothing_for_a_revoked_device(hub: Site, laptop: Site) -
 
 
 @pytest.mark.parametrize("has_hub", [True, False])
-def test_the_repair_dates_an_unsent_rename_again(sites: Sites, hub: Site, has_hub: bool) -> None:
+def test_clock_repair_redates_an_unsent_rename(sites: Sites, hub: Site, has_hub: bool) -> None:
     site = sites("laptop").join(hub) if has_hub else sites("laptop")
     fact = site.store("first", project="draft")
     if has_hub:

@@ -31,7 +31,7 @@ from cortex.votes import checkpoint_signing
 VOTES = "SELECT event_id FROM vote_ledger WHERE kind = 'vote' ORDER BY id"
 
 
-def test_online_the_hub_answers_a_vote(hub: Site, laptop: Site) -> None:
+def test_online_vote_is_counted_by_the_hub(hub: Site, laptop: Site) -> None:
     fact = laptop.store("not sent yet")
 
     vote = laptop.call(CastVote(id=fact.id, vote=1))
@@ -72,7 +72,7 @@ def test_ballots_signed_offline_count_once_and_in_order(hub: Site, laptop: Site,
     assert [(1, "agent")] == [(vote.vote, vote.custody) for vote in hub.call(ReadVotes(id=fact.id)).votes]
 
 
-def test_a_vote_on_a_text_that_changed_is_reported_and_holds_up_no_other(hub: Site, laptop: Site) -> None:
+def test_vote_on_changed_text_is_reported_without_blocking_others(hub: Site, laptop: Site) -> None:
     facts = [hub.store("one"), hub.store("two")]
     laptop.sync()
     hub.online = False
@@ -155,7 +155,7 @@ def test_an_objection_that_arrives_before_its_fact_is_fetched_again(hub: Site, l
     assert "outdated" == laptop.call(ShowFact(id=late[0])).objection.reason
 
 
-def test_a_problem_of_the_hub_is_not_reported_as_the_devices_own(hub: Site, laptop: Site) -> None:
+def test_hub_error_is_attributed_to_the_hub(hub: Site, laptop: Site) -> None:
     fact = laptop.store("a fact")
     hub.call(CastVote(id=hub.store("begins the votes log").id, vote=1))
     asyncio.run(hub.app.context.database.write(lambda tx: checkpoint_signing.mark_restored(tx, restored=True)))

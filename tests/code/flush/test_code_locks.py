@@ -1,4 +1,4 @@
-"""Locks on paths and units: what they exclude, how they end, and what they mean for writes."""
+"""Locks on paths and symbols: exclusion, expiry, and their effect on writes."""
 
 import threading
 from collections import Counter
@@ -34,7 +34,7 @@ def list_targets(repository: Repository) -> list[str]:
     return [lock.target for lock in repository.ask(ListLocks()).locks]
 
 
-def test_a_lock_excludes_what_contains_it_or_lies_in_it_in_every_worktree(shop: Repository) -> None:
+def test_lock_excludes_ancestors_and_descendants_in_every_worktree(shop: Repository) -> None:
     other = shop.add_worktree("task")
     take(shop, "Cart")
 
@@ -96,7 +96,7 @@ def test_a_flush_passes_only_the_locks_of_its_own_tree(shop: Repository) -> None
     assert [] == list_targets(shop)
 
 
-def test_a_lease_lasts_its_time_whatever_the_wall_clock_does(shop: Repository, set_clock: SetClock) -> None:
+def test_lease_duration_ignores_wall_clock_changes(shop: Repository, set_clock: SetClock) -> None:
     set_clock("boot", 100, 1e9)
     token = take(shop, "src", ttl_seconds=60)
 
@@ -116,7 +116,7 @@ def test_a_lease_lasts_its_time_whatever_the_wall_clock_does(shop: Repository, s
     assert token < take(shop, "src", "bob")
 
 
-def test_a_waiter_leaves_the_workspace_to_others_and_gets_the_lock_or_a_timeout(shop: Repository) -> None:
+def test_waiting_for_a_lock_does_not_block_the_workspace(shop: Repository) -> None:
     take(shop, "src")
     with pytest.raises(TimedOut, match="ada"):
         take(shop, "src", "bob", wait_seconds=0.01)
@@ -131,7 +131,7 @@ def test_a_waiter_leaves_the_workspace_to_others_and_gets_the_lock_or_a_timeout(
     assert [lock.result().token] == [held.token for held in shop.ask(ListLocks()).locks]
 
 
-def test_of_callers_that_share_only_the_work_file_one_gets_the_lock(shop: Repository) -> None:
+def test_only_one_concurrent_caller_gets_the_lock(shop: Repository) -> None:
     def compete(number: int) -> object:
         with closing(CodeClient(shop.home.settings)) as client:
             return client.run(TakeLock(target="src"), JobCaller(actor=f"agent-{number}", project="shop"))

@@ -47,7 +47,7 @@ def test_a_migration_whose_number_the_target_took_conflicts(shop: Repository) ->
     assert ["migrations/0002_email.py"] == [file.path for file in shop.ask(FLUSH).files]
 
 
-def test_the_next_flush_counts_from_the_last_one(shop: Repository) -> None:
+def test_next_flush_is_relative_to_the_previous_one(shop: Repository) -> None:
     edit(shop, {"notes.txt": "two\n", "new.txt": "new\n", "old.txt": "newer\n"})
     shop.ask(FLUSH)
     shop.write({"old.txt": "mine\n"})
@@ -59,7 +59,7 @@ def test_the_next_flush_counts_from_the_last_one(shop: Repository) -> None:
     assert [] == shop.ask(FLUSH).files
 
 
-def test_nothing_is_written_where_the_disk_changed_until_that_is_resolved(shop: Repository) -> None:
+def test_changes_on_disk_block_the_flush_until_resolved(shop: Repository) -> None:
     edit(shop, {"src/pay.py": PAY.replace("1", "10"), "notes.txt": "tree\n", "old.txt": None, "a.log": "tree\n"})
     shop.write({"src/pay.py": PAY.replace("2", "20"), "notes.txt": "disk\n", "old.txt": "disk\n", "a.log": "disk\n"})
     before = read_files(shop.root)
@@ -128,7 +128,7 @@ def test_a_branch_that_is_in_use_or_moved_is_left_alone(shop: Repository, monkey
     assert "" == shop.git("log", "main..topic")
 
 
-def test_a_commit_has_what_git_would_add_from_a_sparse_and_converted_checkout(repository: Repository) -> None:
+def test_commit_matches_git_add_in_a_sparse_converted_checkout(repository: Repository) -> None:
     files = {".gitattributes": "*.txt text eol=crlf\n*.bin filter=vault\n", "a.txt": "a\r\n", "b.txt": "b\r\n"}
     repository.write(files | {"far/c.txt": "c\r\n"}).commit().git("sparse-checkout", "set", "near")
     (repository.write({"run": "uncommitted"}).root / "run").chmod(0o755)
@@ -156,7 +156,7 @@ def test_a_commit_has_what_git_would_add_from_a_sparse_and_converted_checkout(re
         pytest.param(COMMIT, 100, marks=pytest.mark.soak),
     ],
 )
-def test_a_killed_flush_leaves_the_target_as_before_or_as_after(
+def test_killed_flush_is_atomic(
     shop: Repository, tmp_path: Path, job: RunFlush, rounds: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", tempfile.mkdtemp(dir=tmp_path))  # for what the killed leave behind

@@ -77,7 +77,7 @@ def flush_new_session(shop: Repository, files: dict[str, str], **options: object
 
 
 @pytest.mark.parametrize("virtual", [True, False])
-def test_a_merge_counts_from_what_was_flushed(shop: Repository, virtual: bool) -> None:
+def test_merge_is_relative_to_the_last_flush(shop: Repository, virtual: bool) -> None:
     both = PAY.replace("1", "10").replace("2", "20")
     flush_new_session(shop, {"src/pay.py": both, "notes.txt": "two\n", "old.txt": "new\n"}, virtual=virtual)
     later = {"src/pay.py": PAY.replace("2", "20"), "notes.txt": "three\n", "old.txt": "new\n"}
@@ -109,7 +109,7 @@ def test_a_flush_checks_the_reads_of_a_serializable_session(shop: Repository) ->
 
 
 @pytest.mark.parametrize("virtual", [True, False])
-def test_a_lock_that_is_renewed_from_another_tree_does_not_outlive_its_session(shop: Repository, virtual: bool) -> None:
+def test_lock_renewed_from_another_tree_ends_with_its_session(shop: Repository, virtual: bool) -> None:
     shop.ask(StartSession(name="task", virtual=virtual, ttl_seconds=3600))
     token = shop.ask(TakeLock(target="src", tree="task")).token
 
@@ -127,7 +127,7 @@ def test_resolving_a_flush_needs_the_token_of_a_lock_in_the_same_tree(shop: Repo
 
 
 @pytest.mark.parametrize("virtual", [True, False])
-def test_a_secrets_file_is_not_committed_even_if_it_had_another_name_before(shop: Repository, virtual: bool) -> None:
+def test_renamed_secrets_file_is_not_committed(shop: Repository, virtual: bool) -> None:
     edit(shop, {"scratch.txt": "KEY=1\n"}, tree=None)
     (shop.root / "scratch.txt").rename(shop.root / ".env")
     shop.write({"deploy.pem": "secret\n"}).ask(StartSession(name="task", virtual=virtual))

@@ -16,7 +16,7 @@ from cortex.requests import ListCommandRuns, RunCommand, RunFlush, SetCommand, U
 CHECKED_FLUSH = RunFlush(tree="draft", checks=("test",))
 
 
-def test_a_command_runs_on_a_copy_of_a_virtual_tree_and_its_result_is_kept(shop: Repository) -> None:
+def test_command_runs_on_a_copy_and_its_result_is_stored(shop: Repository) -> None:
     edit(shop, {"notes.txt": "two\n"})
     shop.ask(SetCommand(name="test", command="cat - notes.txt; pwd >&2; exit 3"))
 
@@ -32,7 +32,7 @@ def test_a_command_runs_on_a_copy_of_a_virtual_tree_and_its_result_is_kept(shop:
         shop.ask(RunCommand(name="test"))
 
 
-def test_a_remote_writer_sets_no_command_and_runs_only_those_opened_to_it(shop: Repository) -> None:
+def test_remote_writer_can_only_run_allowed_commands(shop: Repository) -> None:
     shop.ask(SetCommand(name="test", command="true"))
     shop.ask(SetCommand(name="open", command="true", allow_remote=True))
 
@@ -42,7 +42,7 @@ def test_a_remote_writer_sets_no_command_and_runs_only_those_opened_to_it(shop: 
     assert shop.ask(RunCommand(name="open"), **REMOTE_WRITER).ok
 
 
-def test_a_flush_counts_only_if_its_checks_pass_on_what_the_target_would_become(shop: Repository) -> None:
+def test_flush_requires_checks_to_pass_on_the_merged_result(shop: Repository) -> None:
     edit(shop, {"notes.txt": "two\n"})
     shop.ask(SetCommand(name="test", command="grep two notes.txt && grep mine old.txt"))
 

@@ -1,4 +1,4 @@
-"""A change of many files happens whole or not at all, whatever interrupts it."""
+"""Multi-file writes are atomic under any interruption."""
 
 import errno
 import os
@@ -126,7 +126,7 @@ def crash_and_delete_staging(place: Observer, step: int = 0, after: str = "mark_
 
 
 @pytest.mark.parametrize(("step", "after"), [(9, "_apply_step"), (0, "mark_committed")])
-def test_a_deleted_staging_folder_is_made_up_for_by_kept_content(place: Observer, step: int, after: str) -> None:
+def test_deleted_staging_folder_is_recovered_from_stored_content(place: Observer, step: int, after: str) -> None:
     before = describe_folder(place.root)
     with place:
         for content in (b"old", b"new"):
@@ -139,7 +139,7 @@ def test_a_deleted_staging_folder_is_made_up_for_by_kept_content(place: Observer
     assert (0, before) == (recover(place), describe_folder(place.root))
 
 
-def test_an_old_version_that_is_kept_nowhere_is_named(place: Observer) -> None:
+def test_unrecoverable_old_version_is_reported(place: Observer) -> None:
     (place.root / "edited").write_text("never seen")
     crash_and_delete_staging(place)
 

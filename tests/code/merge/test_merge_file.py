@@ -19,7 +19,7 @@ def merge_case(case: str, path: str = "a.py", **options: object) -> FileMerge:
     return merge_file(*expand(case)[:3], path, **options)
 
 
-def test_a_conflict_has_its_unit_its_texts_and_its_lines_in_each_version() -> None:
+def test_conflict_has_symbol_texts_and_lines_of_each_version() -> None:
     first, second = merge_case(TWO_CONFLICTS).conflicts
 
     assert ("X", "X = 1\n", "X = 2\n", "X = 3\n") == (first.unit, first.base, first.ours, first.theirs)
@@ -41,7 +41,7 @@ def test_conflicts_are_resolved_one_by_one_also_after_being_stored() -> None:
         resolve_by_choice(half, 2, "proposal")
 
 
-def test_a_gate_also_checks_what_merged_beside_a_conflict() -> None:
+def test_gate_also_checks_clean_parts_of_a_conflicted_file() -> None:
     merge = merge_case("import a\n«¦from x import log\n¦from y import log\n»\nX = «1¦2¦3»\n\nY = «1¦1¦2»\n")
 
     assert ["duplicate", "both_changed"] == [conflict.kind for conflict in merge.conflicts]
@@ -77,7 +77,7 @@ def test_a_file_that_both_sides_added_is_merged_by_its_declarations() -> None:
         ("a.go", "package a\n\nfunc (t *T) F() { «¦x()¦» }\n\nfunc G(t T) { «¦¦t.F()» }\n", [("T.F", "G")]),
     ],
 )
-def test_changes_that_merge_but_meet_in_a_call_are_named(path: str, case: str, expected: list[tuple[str, str]]) -> None:
+def test_merged_changes_linked_by_a_call_get_a_warning(path: str, case: str, expected: list[tuple[str, str]]) -> None:
     merge = merge_case(case, path)
 
     assert expand(case)[3] == merge.content
@@ -109,14 +109,14 @@ def test_mixed_line_ends_and_unknown_bytes_stay() -> None:
     )
 
 
-def test_markers_have_the_line_ends_of_the_file_and_lines_of_their_own() -> None:
+def test_markers_use_the_files_line_endings_and_their_own_lines() -> None:
     marked = render_markers(merge_case("a\r\n«b¦same\r\nc¦same\r\nd»", "a.txt"), MarkerStyle(size=1))
 
     assert b"a\r\nsame\r\n< ours\r\nc\r\n=\r\nd\r\n> theirs\r\n" == marked
 
 
 @pytest.mark.parametrize("problem", ["binary", "encodings", "size"])
-def test_what_cannot_be_read_as_text_conflicts_as_a_whole(problem: str) -> None:
+def test_binary_file_conflicts_as_a_whole(problem: str) -> None:
     start = {"binary": b"\0\xff", "encodings": b"\xe9"}.get(problem) or b"x" * TEXT_BYTES_MAX
     ours, theirs = start + b"\n\nb\n", "a\n\né\n".encode()
 
@@ -149,7 +149,7 @@ def test_a_merge_that_has_to_be_killed_ends_in_a_conflict() -> None:
     assert ["limit", "limit"] == [conflict.kind for conflict in merge.conflicts]
 
 
-def test_a_side_that_was_merged_in_is_recognised_although_the_edits_now_touch() -> None:
+def test_already_merged_side_is_recognised_despite_adjacent_edits() -> None:
     case = "package a\n\n«¦// Format is the layout of each time stamp in a log\n¦»const «Format¦Format¦format» = time.RFC3339\n"
     base, ours, theirs, merged = expand(
         case.replace("\n\n", '\n\n«import "time"¦import (\n\t"time"\n)¦import "time"»\n\n')

@@ -65,7 +65,7 @@ def edit_members(chance: random.Random, base: dict[str, int]) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("path", LAYOUTS)
-def test_random_edits_merge_like_dictionaries_symmetrically_and_idempotently(path: str) -> None:
+def test_random_dictionary_edits_merge_symmetrically_and_idempotently(path: str) -> None:
     for seed in range(25):
         chance, base = random.Random(seed), {name: value for value, name in enumerate("bcdef")}
         first, second = edit_members(chance, base), edit_members(chance, base)
@@ -94,7 +94,7 @@ def test_random_edits_merge_like_dictionaries_symmetrically_and_idempotently(pat
         ("a.yaml", "k: a\nx: 1\n«z: 1\n¦---\nk: b\nz: 1\n¦z: 1\nw: 1\n¦w: 1\n---\nk: b\nz: 1\n»"),
     ],
 )
-def test_a_new_key_stays_above_a_table_or_document_that_the_other_side_began(path: str, case: str) -> None:
+def test_new_key_stays_above_the_other_sides_new_table_or_document(path: str, case: str) -> None:
     base, ours, theirs, merged = expand(case)
 
     contents = [merge_file(base, *sides, path).content for sides in ((ours, theirs), (theirs, ours))]

@@ -1,4 +1,4 @@
-"""Search in a repository: by words, meaning, pattern and similarity."""
+"""Code search: full-text, semantic, pattern and similarity."""
 
 import json
 import time
@@ -126,7 +126,7 @@ def test_filters_apply_before_the_limit(shop: Repository) -> None:
             find(shop, "charge", **fields)
 
 
-def test_without_a_model_a_search_goes_by_words_and_says_so(shop: Repository) -> None:
+def test_search_without_a_model_is_full_text_with_a_note(shop: Repository) -> None:
     hits = shop.ask(SearchSemantic(query="take money"))
 
     assert ("words", None, "charge") == (hits.mode, hits.vectors, hits.results[0].name)
@@ -135,7 +135,7 @@ def test_without_a_model_a_search_goes_by_words_and_says_so(shop: Repository) ->
         find(shop, "take money", mode="meaning")
 
 
-def test_a_failing_embedder_leaves_the_words(shop: Repository, embedder: RecordingEmbedder) -> None:
+def test_failing_embedder_falls_back_to_full_text(shop: Repository, embedder: RecordingEmbedder) -> None:
     embedder.fails = True
 
     hits = shop.ask(SearchCode(query="take money"))
@@ -169,7 +169,7 @@ def test_other_trees_change_neither_results_nor_scores(shop: Repository) -> None
     assert there == other.ask(question)
 
 
-def test_a_text_is_embedded_once_and_goes_with_its_last_blob(shop: Repository, embedder: RecordingEmbedder) -> None:
+def test_text_is_embedded_once_and_deleted_with_its_last_blob(shop: Repository, embedder: RecordingEmbedder) -> None:
     shop.ask(EmbedCode())
     shop.write({"copy.py": SHOP["shop/pictures.py"] + "# changed\n"})
 
@@ -198,7 +198,7 @@ def test_a_search_embeds_its_matches_and_new_files_first(shop: Repository, embed
     assert [] == waited.notes
 
 
-def test_a_process_that_stays_embeds_in_the_background(shop: Repository, embedder: RecordingEmbedder) -> None:
+def test_long_running_process_embeds_in_the_background(shop: Repository, embedder: RecordingEmbedder) -> None:
     write_functions(shop, 2 * embedding.URGENT_TEXTS)
 
     hits = shop.ask(SearchCode(query="money"), face="mcp")
@@ -208,7 +208,7 @@ def test_a_process_that_stays_embeds_in_the_background(shop: Repository, embedde
 
 
 @needs_model
-def test_a_command_leaves_the_rest_to_a_process_of_its_own(tmp_path: Path) -> None:
+def test_command_finishes_embedding_in_a_detached_process(tmp_path: Path) -> None:
     with CodeHome(tmp_path / "home", embedder_folder=MODELS, code_worker="on") as home:
         shop = Repository(tmp_path / "shop", home).write(SHOP)
         write_functions(shop, embedding.URGENT_TEXTS)
@@ -221,7 +221,7 @@ def test_a_command_leaves_the_rest_to_a_process_of_its_own(tmp_path: Path) -> No
         assert "shrink" == find(shop, "make photos smaller")[0]
 
 
-def test_a_renamed_copy_and_an_identical_file_are_similar_without_a_model(shop: Repository) -> None:
+def test_copies_are_found_similar_without_a_model(shop: Repository) -> None:
     shop.write({"copy.py": SHOP["shop/billing.py"]})
 
     hits = shop.ask(FindSimilarCode(name="shop/billing.py:charge", limit=2)).results
@@ -233,11 +233,11 @@ def test_a_renamed_copy_and_an_identical_file_are_similar_without_a_model(shop: 
 
 
 @pytest.mark.usefixtures("embedder")
-def test_similar_units_are_a_mode_of_search(shop: Repository) -> None:
+def test_similar_symbols_are_a_search_mode(shop: Repository) -> None:
     assert "deliver" == find(shop, "charge", mode="similar")[0]
 
 
-def test_a_match_has_its_unit_lines_and_captures(shop: Repository) -> None:
+def test_match_has_its_symbol_lines_and_captures(shop: Repository) -> None:
     hits = shop.ask(SearchCode(query="raise $ERROR($$$ARGS)", limit=1))
 
     (hit,) = hits.results
@@ -263,7 +263,7 @@ def test_an_endless_match_stops_at_the_deadline(shop: Repository) -> None:
 
 
 @pytest.mark.parametrize(("change", "embedded_again"), [("", 0), (", text_version = 'old'", SHOP_TEXTS)])
-def test_vectors_outlive_a_version_of_the_index_unless_their_texts_change(
+def test_vectors_of_unchanged_texts_survive_an_index_upgrade(
     shop: Repository, embedder: RecordingEmbedder, change: str, embedded_again: int
 ) -> None:
     shop.ask(EmbedCode())

@@ -76,7 +76,7 @@ def test_files_that_had_markers_before_still_merge(shop: Repository) -> None:
     assert merge(shop).merged
 
 
-def test_a_tracked_secrets_file_merges_without_being_kept_or_shown(shop: Repository) -> None:
+def test_tracked_secrets_file_merges_without_being_stored_or_shown(shop: Repository) -> None:
     task = start(shop.write({"prod.tfvars": VARIABLES}).commit())
     task.write({"prod.tfvars": VARIABLES.replace("first", "second")})
     shop.write({"prod.tfvars": VARIABLES.replace("eu", "us")}).commit()
@@ -95,7 +95,7 @@ def test_a_conflict_in_a_secrets_file_quotes_nothing(shop: Repository) -> None:
     assert (False, False) == (report.merged, "password" in str(report))
 
 
-def test_uncommitted_secrets_count_as_changes_only_on_the_side_that_changed_them(shop: Repository) -> None:
+def test_uncommitted_secrets_count_only_for_the_side_that_changed_them(shop: Repository) -> None:
     shop.write({"a.tfvars": VARIABLES, "b.tfvars": VARIABLES}).commit()
     task = start(shop.write({"a.tfvars": "dirty", "b.tfvars": "dirty", "own.pem": "old", "account.json": KEY_FILE}))
     task.write({"b.tfvars": "edited", "billing.py": f"{BILLING}\nFEE = 1\n"})
@@ -209,7 +209,7 @@ def test_a_change_that_later_commits_lack_needs_a_decision(shop: Repository) -> 
     assert ["a.txt"] == [file.path for file in merge(shop, strategy="ours").files]
 
 
-def test_only_commits_are_trusted_if_a_folder_was_removed_while_nothing_watched(shop: Repository) -> None:
+def test_only_commits_are_trusted_after_an_unobserved_folder_removal(shop: Repository) -> None:
     task, empty = start(shop).write({"a.txt": "committed"}).commit().write({"b.txt": "stale"}), start(shop, "empty")
     task.ask(requests.DiffSession())
     (path,) = shop.home.settings.code_folder.glob("*/work.db")

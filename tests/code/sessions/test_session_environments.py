@@ -104,16 +104,14 @@ def test_a_python_that_cannot_be_copied_runs_the_merged_code_or_nothing(shop: Re
         merge(shop, check_with="test")
 
 
-def test_a_session_without_its_environments_names_the_commands_that_install_them(
-    shop: Repository, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_missing_environments_get_an_install_hint(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(environments, "clone_file", Mock(side_effect=OSError))
     shop.write({"uv.lock": "", ".venv/pyvenv.cfg": "", "web/yarn.lock": "", "web/node_modules/a.js": ""}).commit()
 
     assert "Run `uv sync && (cd web && yarn install)`" in shop.ask(requests.StartSession(name="task")).notes[1]
 
 
-def test_a_program_that_is_linked_into_the_checkout_runs_from_the_copy(shop: Repository, tmp_path: Path) -> None:
+def test_program_linked_into_the_checkout_runs_from_the_copy(shop: Repository, tmp_path: Path) -> None:
     (shop.write({"cli.sh": "#!/bin/sh\nexit 0\n"}).root / "cli.sh").chmod(0o755)
     (tmp_path / "programs").mkdir()
     (tmp_path / "programs/verify").symlink_to(shop.root / "cli.sh")
@@ -154,7 +152,7 @@ def test_installed_packages_go_with_the_folder_unless_they_were_edited(shop: Rep
 
 
 @pytest.mark.system("package managers", found=bool(shutil.which("npm")))
-def test_npm_install_in_a_session_leaves_the_originals_scoped_package_alone(shop: Repository, tmp_path: Path) -> None:
+def test_npm_install_leaves_the_original_scoped_package_alone(shop: Repository, tmp_path: Path) -> None:
     def run_npm(folder: Path, *words: str) -> None:
         subprocess.run(["npm", *words, "--offline", "--no-audit"], cwd=folder, env=shop.home.environ, check=True)
 

@@ -1,4 +1,4 @@
-"""What a session's folder gets, what git may do in it, and when it is removed."""
+"""Session folders: their contents, git operations in them, and their removal."""
 
 from pathlib import Path
 
@@ -14,7 +14,7 @@ from cortex.code.sessions import jobs
 from cortex.code.trees.blobs import CONTENT_BYTES_MAX
 
 
-def test_a_dirty_checkout_is_brought_along_and_merged_into_without_touching_git(shop: Repository) -> None:
+def test_dirty_checkout_is_copied_and_merged_without_touching_git(shop: Repository) -> None:
     shop.write({"notes.txt": f"mine\n{NOTES}", "draft.txt": "draft", "billing.py": None, ".env": "KEY=1", "a.pem": "k"})
     index, task = (shop.root / ".git/index").read_bytes(), start(shop)
     assert describe_folder(shop.root) == describe_folder(task.root)
@@ -43,7 +43,7 @@ def test_untracked_secrets_are_neither_merged_nor_stored_nor_deleted(shop: Repos
         read(shop, "prod.env", "sessions/1/last")
 
 
-def test_an_environment_is_linked_on_request_unless_it_loads_the_original_code(shop: Repository) -> None:
+def test_environment_is_linked_unless_it_loads_the_original_code(shop: Repository) -> None:
     packages = ".venv/lib/python3.11/site-packages"
     shop.write({".venv/pyvenv.cfg": "", f"{packages}/other.pth": "import os\n", "node_modules/left/index.js": "1"})
     safe = start(shop, link_environments=True)
@@ -122,7 +122,7 @@ def test_converted_line_ends_are_no_changes(shop: Repository) -> None:
     assert (["cart.py"], False) == ([file.path for file in merge(shop).files], task.root.exists())
 
 
-def test_a_hosts_worktree_is_adopted_with_its_earlier_work_and_never_removed(shop: Repository) -> None:
+def test_client_worktree_is_adopted_and_never_removed(shop: Repository) -> None:
     host = shop.add_worktree("fix", shop.root / ".claude/worktrees/fix").write({"a.txt": "a"}).commit()
     host.write({"b.txt": "b"}).ask(jobs.StartSession(adopt=True, name="task"))
     assert "b" == read(shop, "b.txt", "task")
@@ -161,7 +161,7 @@ def test_a_committed_deletion_outlives_the_removal_of_the_folder(shop: Repositor
     assert [("notes.txt", "deleted")] == [(file.path, file.change) for file in merge(shop).files]
 
 
-def test_the_locks_of_a_removed_folder_let_its_merge_pass_and_end_with_it(shop: Repository) -> None:
+def test_locks_of_a_removed_folder_allow_its_merge_and_then_end(shop: Repository) -> None:
     task, namesake = start(shop).write({"notes.txt": "new"}), shop.add_worktree("other", shop.root.parent / "x/task")
     task.ask(TakeLock(target="notes.txt"))
     namesake.ask(TakeLock(target="billing.py"))

@@ -1,4 +1,4 @@
-"""What a session sees, may touch and hears of others, and for how long."""
+"""Session isolation: visibility, allowed paths, overlap warnings and expiry."""
 
 from functools import partial
 from pathlib import Path
@@ -113,7 +113,7 @@ def test_a_refused_start_leaves_nothing_behind(shop: Repository, options: dict[s
     assert (1, "* main") == (shop.ask(jobs.ListSessions()).total, shop.git("branch"))
 
 
-def test_both_sides_hear_of_a_new_call_of_a_changed_unit_among_many_sessions(shop: Repository) -> None:
+def test_both_sessions_are_warned_of_a_new_call_to_a_changed_symbol(shop: Repository) -> None:
     start_virtual(shop.write({"billing.py": BILLING.replace("+ 1", "+ 9")}), "cart", {"cart.py": CART})
     start(shop, "idle")
     for _ in range(60):

@@ -1,4 +1,4 @@
-"""What a merge cannot carry, and what ended sessions leave behind."""
+"""Changes that a merge cannot carry, and cleanup of ended sessions."""
 
 import pytest
 from tests.code.sessions.shop import CART, list_conflicts, merge, read, start, start_virtual
@@ -24,7 +24,7 @@ def test_a_changed_submodule_is_a_conflict_until_the_target_has_its_commit(shop:
     assert merge(shop).merged
 
 
-def test_old_sessions_are_deleted_on_request_and_unmerged_work_only_by_force(shop: Repository) -> None:
+def test_clean_deletes_old_sessions_but_unmerged_work_needs_force(shop: Repository) -> None:
     start(shop).write({"cart.py": CART})
     for name in ("overruled", "abandoned", "open"):
         start_virtual(shop, name, {"cart.py": "def checkout():\n    pass\n"})
@@ -41,7 +41,7 @@ def test_old_sessions_are_deleted_on_request_and_unmerged_work_only_by_force(sho
             read(shop, "cart.py", tree)
 
 
-def test_a_branch_among_thousands_of_packed_ones_is_not_taken_for_a_new_session(shop: Repository) -> None:
+def test_new_session_avoids_the_name_of_a_packed_branch(shop: Repository) -> None:
     head, names = shop.git("rev-parse", "HEAD"), [*(f"cortex-s{number}" for number in range(2_000)), "cortex-task"]
     (shop.root / ".git/packed-refs").write_text("".join(f"{head} refs/heads/{name}\n" for name in names))
 

@@ -1,4 +1,4 @@
-"""Merging sessions: trees, strategies, resolutions, checks, rivals and crashes."""
+"""Merging sessions: trees, strategies, resolutions, checks, concurrency and crashes."""
 
 import os
 import random
@@ -63,7 +63,7 @@ def test_each_conflict_of_trees_is_named_and_goes_to_the_winner(shop: Repository
 
 
 @pytest.mark.parametrize("swapped", [False, True])
-def test_a_new_use_of_what_the_other_side_removed_conflicts_across_files(shop: Repository, swapped: bool) -> None:
+def test_new_use_of_removed_code_conflicts_across_files(shop: Repository, swapped: bool) -> None:
     tax, fee = "def tax():\n    return 7\n", "def fee():\n    return 8\n"
     library = {
         "tax.py": tax,
@@ -129,7 +129,7 @@ def test_a_merge_can_insist_on_the_previewed_revision(shop: Repository) -> None:
     assert merge(shop.write({"b.txt": None}), expected_revision=revision).merged
 
 
-def test_only_the_very_result_that_passed_the_check_counts(shop: Repository) -> None:
+def test_only_the_exact_checked_result_is_merged(shop: Repository) -> None:
     start_virtual(shop, "task", {"a.txt": "a"})
     shop.ask(SetCommand(name="test", command='touch "$WORKSPACE_ROOT/late.txt"; test ! -e late.txt'))
     shop.ask(SetCommand(name="build", command="cat a.txt late.txt"))
@@ -167,9 +167,7 @@ SOAK_RUNS = [pytest.param(seed, 125, marks=[pytest.mark.soak, pytest.mark.timeou
 
 
 @pytest.mark.parametrize(("seed", "rounds"), [(22, 8), *SOAK_RUNS])
-def test_a_killed_merge_leaves_the_target_and_the_session_as_before_or_as_after(
-    shop: Repository, seed: int, rounds: int
-) -> None:
+def test_killed_merge_is_atomic(shop: Repository, seed: int, rounds: int) -> None:
     chance, name, steps, killed, is_merged = random.Random(seed), "", None, 0, True
     shop.write({"swap": "file"}).commit()
     while killed < rounds:

@@ -61,7 +61,7 @@ def test_clean_skips_the_sessions_of_other_keys(served: Repository, monkeypatch:
     assert 1 == served.ask(clean(older_than_days=0, force=True), **OWNER).deleted_sessions
 
 
-def test_another_key_may_merge_and_delete_a_session_but_not_discard_its_work(served: Repository) -> None:
+def test_other_key_may_merge_or_delete_a_session_but_not_discard_work(served: Repository) -> None:
     served.write({"a.txt": "other"})
     for options in ({"strategy": "ours"}, {"into": "fork"}):
         with pytest.raises(errors.Forbidden):

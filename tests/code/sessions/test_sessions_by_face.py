@@ -71,7 +71,7 @@ class ScriptedAgent:
 
 
 @pytest.mark.parametrize("tasks", [2, pytest.param(24, marks=[pytest.mark.soak, pytest.mark.timeout(1_800)])])
-def test_two_agents_lose_no_edit_and_hear_of_each_collision_before_the_merge(tmp_path: Path, tasks: int) -> None:
+def test_two_agents_lose_no_edit_and_are_warned_of_each_overlap(tmp_path: Path, tasks: int) -> None:
     chance, marks, conflicts, folder = random.Random(22), [], 0, tmp_path / "home"
     rules = "\n\n".join(f'def rule{number}():\n    return "rule{number} "\n' for number in range(RULES))
     with CodeHome(folder, code_worker="on", db=folder / "memory.db") as home:
