@@ -1,10 +1,10 @@
-"""Attacks on the entries of the transactions log, at every level of means, and the exact codes that each one gives.
+"""Attacks on entries of the transactions log, at every attacker level, and the exact finding codes of each.
 
-Where the codes differ from the table of attacks in the design, this is why. A changed entry changes the tree, so
-besides LEAF_HASH or CHAIN_LINK there are TREE_NODE, TREE_STATE (the state row and stored nodes are the old ones) and
-HISTORY_REWRITTEN (so is the root that was signed); text that no longer fits its entry is FACT_CHANGED. Entries
-rewritten without keys leave valid signatures over another root: HISTORY_REWRITTEN, where the design has CHECKPOINT_SIG;
-that comes when they are signed with another key. A bundle has no stored hashes: an edit is a CHAIN_LINK there.
+The codes differ from the design's attack table for these reasons. A changed entry changes the tree, so LEAF_HASH or
+CHAIN_LINK come with TREE_NODE, TREE_STATE (the state row and stored nodes are outdated) and HISTORY_REWRITTEN (so is
+the signed root). Text that no longer matches its entry is FACT_CHANGED. Entries rewritten without keys leave valid
+signatures over another root: that is HISTORY_REWRITTEN, and CHECKPOINT_SIG appears only if they are signed with another
+key. A bundle has no stored hashes, so an edit to it is CHAIN_LINK.
 """
 
 from collections.abc import Sequence
@@ -93,9 +93,7 @@ def test_an_edited_entry_is_found(built: Path, tmp_path: Path, change: Edit, lev
     assert (not codes(told), bool(codes(told))) == (told.ok, bool(told.exit_code))
 
 
-def test_who_owns_file_and_key_and_meets_no_memory_is_not_found_and_nothing_is_claimed(
-    built: Path, tmp_path: Path
-) -> None:
+def test_rewrite_with_the_key_is_undetectable_without_saved_state(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
     # A fact that was never stored takes the place of one that was, with its text and its entry.
     attacked.sql.execute("UPDATE revision SET actor = 'mallory' WHERE idx = 13")
@@ -192,7 +190,7 @@ def test_a_removed_entry_is_found(built: Path, tmp_path: Path, change: Removal, 
     assert change.bundle[at] | (set() if stopped else shorter) == codes(report)
 
 
-def test_two_entries_that_change_places_are_found(built: Path, tmp_path: Path) -> None:
+def test_swapped_entries_are_found(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
 
     with attacked.unlocked() as connection:
@@ -220,9 +218,7 @@ def test_an_overwritten_hash_or_link_is_found(built: Path, tmp_path: Path, sql: 
     assert expected == codes(attacked.verified())
 
 
-def test_a_forged_entry_at_the_end_is_found_by_the_state_and_with_the_key_by_memory_alone(
-    built: Path, tmp_path: Path
-) -> None:
+def test_forged_last_entry_is_found_by_tree_state_or_saved_state(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path, remembered=True)
     attacked.edit(
         "INSERT INTO transactions SELECT log, 286, v, kind, subject, project, 'forged', parent, digest, actor, ts, 286, 1,"

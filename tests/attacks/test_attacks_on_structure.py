@@ -1,4 +1,4 @@
-"""Attacks on what no hash covers: indexes that lie, objects under borrowed names, and content that ends a verification."""
+"""Attacks on parts that no hash covers: forged indexes, objects with reserved names, and malformed content."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -77,7 +77,7 @@ def told(memory: Memory) -> tuple[set[str], set[str]]:
 # Indexes.
 
 
-def test_an_index_that_says_that_a_fact_was_erased_excuses_nothing(memory: Memory, voted: StoredFact) -> None:
+def test_forged_erasure_index_does_not_hide_a_missing_fact(memory: Memory, voted: StoredFact) -> None:
     forgotten = memory.store("forgotten")
     memory.call(ForgetFact(id=forgotten.id))
     memory.close()
@@ -93,9 +93,7 @@ def test_an_index_that_says_that_a_fact_was_erased_excuses_nothing(memory: Memor
     assert ({"SCHEMA", "FACT_MISSING"}, {"SCHEMA", "FACT_MISSING"}) == told(memory)
 
 
-def test_an_index_that_leaves_a_row_out_is_found_though_nobody_misses_the_row(
-    memory: Memory, voted: StoredFact
-) -> None:
+def test_index_that_omits_an_unused_row_is_found(memory: Memory, voted: StoredFact) -> None:
     memory.close()
     with unlocked(memory) as connection:
         connection.execute("CREATE TABLE h (id, PRIMARY KEY (id)) WITHOUT ROWID")
@@ -106,7 +104,7 @@ def test_an_index_that_leaves_a_row_out_is_found_though_nobody_misses_the_row(
     assert (set(), {"SCHEMA"}) == told(memory)
 
 
-def test_two_indexes_at_one_place_are_found(memory: Memory, voted: StoredFact) -> None:
+def test_two_indexes_sharing_storage_are_found(memory: Memory, voted: StoredFact) -> None:
     memory.close()
     with unlocked(memory) as connection, schema_written(connection):
         root = "(SELECT rootpage FROM sqlite_schema WHERE name = 'entity')"
@@ -115,7 +113,7 @@ def test_two_indexes_at_one_place_are_found(memory: Memory, voted: StoredFact) -
     assert ({"SCHEMA"}, {"SCHEMA"}) == told(memory)
 
 
-def test_a_file_with_a_lying_index_is_not_accepted(memory: Memory, voted: StoredFact) -> None:
+def test_database_with_a_forged_index_is_not_accepted(memory: Memory, voted: StoredFact) -> None:
     memory.close()
     with unlocked(memory) as connection:
         connection.execute("CREATE TABLE h (name, PRIMARY KEY (name)) WITHOUT ROWID")
@@ -129,7 +127,7 @@ def test_a_file_with_a_lying_index_is_not_accepted(memory: Memory, voted: Stored
 
 
 @pytest.mark.parametrize("name", ["sqlite_stat1", "sqlite_stat4"])
-def test_a_trigger_under_the_name_of_sqlites_statistics_is_found(memory: Memory, voted: StoredFact, name: str) -> None:
+def test_trigger_named_like_sqlite_statistics_is_found(memory: Memory, voted: StoredFact, name: str) -> None:
     text = f"CREATE TRIGGER {name} AFTER DELETE ON vote_reason BEGIN SELECT 1; END"
     with unlocked(memory) as connection, schema_written(connection):
         connection.execute("INSERT INTO sqlite_schema VALUES ('trigger', ?, 'vote_reason', 0, ?)", (name, text))
@@ -138,7 +136,7 @@ def test_a_trigger_under_the_name_of_sqlites_statistics_is_found(memory: Memory,
     assert ({"SCHEMA"}, {"SCHEMA"}) == told(memory)
 
 
-def test_the_statistics_that_sqlite_itself_keeps_are_no_finding(memory: Memory, voted: StoredFact) -> None:
+def test_sqlite_statistics_tables_are_allowed(memory: Memory, voted: StoredFact) -> None:
     memory.sql().execute("ANALYZE")
 
     assert (set(), set()) == told(memory)
@@ -148,7 +146,7 @@ def test_the_statistics_that_sqlite_itself_keeps_are_no_finding(memory: Memory, 
 
 
 @pytest.mark.parametrize("at", ["2026-W10-1", "2026-03-02", "20260302T090000Z", "", "2026-03-02T09:00:00+00:00"])
-def test_a_time_in_an_odd_form_ends_no_verification(memory: Memory, voted: StoredFact, at: str) -> None:
+def test_malformed_time_does_not_abort_verification(memory: Memory, voted: StoredFact, at: str) -> None:
     with unlocked(memory) as connection:
         connection.execute("UPDATE vote_ledger SET timestamp = ? WHERE id = 3", (at,))
         connection.execute("UPDATE transactions SET ts = ? WHERE idx = 2", (at,))
@@ -159,7 +157,7 @@ def test_a_time_in_an_odd_form_ends_no_verification(memory: Memory, voted: Store
     assert "LEAF_FORM" in ledger
 
 
-def test_text_that_is_no_text_is_a_finding(memory: Memory, voted: StoredFact) -> None:
+def test_invalid_text_is_a_finding(memory: Memory, voted: StoredFact) -> None:
     with unlocked(memory) as connection:
         connection.execute("UPDATE vote_ledger SET author = CAST(x'ff' AS TEXT) WHERE id = 3")
         connection.execute("UPDATE transactions SET actor = CAST(x'ff' AS TEXT) WHERE idx = 2")
@@ -168,7 +166,7 @@ def test_text_that_is_no_text_is_a_finding(memory: Memory, voted: StoredFact) ->
 
 
 @pytest.mark.parametrize("origin", ["", "x", "a name\n"])
-def test_an_origin_that_is_none_is_a_finding(memory: Memory, voted: StoredFact, origin: str) -> None:
+def test_invalid_origin_is_a_finding(memory: Memory, voted: StoredFact, origin: str) -> None:
     with unlocked(memory) as connection:
         connection.execute("UPDATE vote_log SET origin = ?", (origin,))
         connection.execute("UPDATE ledger_log SET origin = ?", (origin,))
@@ -179,7 +177,7 @@ def test_an_origin_that_is_none_is_a_finding(memory: Memory, voted: StoredFact, 
     assert "ORIGIN" in ledger
 
 
-def test_the_largest_index_that_there_is_leaves_a_gap(memory: Memory, voted: StoredFact) -> None:
+def test_maximum_entry_index_is_reported_as_a_gap(memory: Memory, voted: StoredFact) -> None:
     with unlocked(memory) as connection:
         connection.execute("UPDATE transactions SET idx = 9223372036854775807 WHERE idx = 2")
 
@@ -187,7 +185,7 @@ def test_the_largest_index_that_there_is_leaves_a_gap(memory: Memory, voted: Sto
 
 
 @pytest.mark.parametrize("number", [-(1 << 63), -1, 0])
-def test_a_checkpoint_numbered_from_below_the_first_is_read_too(memory: Memory, voted: StoredFact, number: int) -> None:
+def test_checkpoint_numbered_below_the_first_is_verified(memory: Memory, voted: StoredFact, number: int) -> None:
     with unlocked(memory) as connection:
         row = "?, 999999999, tree_root, 'junk', NULL, created_at"
         connection.execute(f"INSERT INTO vote_checkpoints SELECT {row} FROM vote_checkpoints LIMIT 1", (number,))
@@ -215,7 +213,7 @@ EDITS = {
 
 
 @pytest.mark.parametrize("sql", EDITS)
-def test_every_column_that_decides_something_is_compared(built: Path, tmp_path: Path, sql: str) -> None:
+def test_every_significant_column_is_compared(built: Path, tmp_path: Path, sql: str) -> None:
     attacked = Attacked.copy(built, tmp_path)
 
     attacked.edit(sql)
@@ -224,7 +222,7 @@ def test_every_column_that_decides_something_is_compared(built: Path, tmp_path: 
 
 
 @pytest.mark.parametrize("edit", ["sealed_at = 'x'", "sealed_at = '2026-03-02'", "ts = 'x'", "clock = -1"])
-def test_a_state_row_that_was_edited_is_said_to_be_so_by_whoever_stores(memory: Memory, edit: str) -> None:
+def test_storing_reports_an_edited_state_row(memory: Memory, edit: str) -> None:
     memory.store("one")
     memory.sql().execute(f"UPDATE ledger_log SET {edit}")
 
@@ -237,7 +235,7 @@ def test_a_state_row_that_was_edited_is_said_to_be_so_by_whoever_stores(memory: 
 # Reasons.
 
 
-def test_the_reason_that_another_vote_has_too_is_no_residue(memory: Memory) -> None:
+def test_reason_shared_with_another_vote_is_not_residue(memory: Memory) -> None:
     one, other = memory.store("the sky is green"), memory.store("the grass is blue, in another text")
     memory.call(AddAgent(name="auditor"))
     votes = [NewVote(id=fact.id, vote=1, agent="auditor", reason="the contract says so") for fact in (one, other)]
@@ -248,7 +246,7 @@ def test_the_reason_that_another_vote_has_too_is_no_residue(memory: Memory) -> N
     assert ("scrubbed", 0) == (receipt.state, receipt.residue)
 
 
-def test_a_reason_that_is_gone_is_no_finding_and_is_told(memory: Memory, voted: StoredFact) -> None:
+def test_missing_reason_is_counted_but_is_not_a_finding(memory: Memory, voted: StoredFact) -> None:
     before = memory.call(VerifyVotes())
     with unlocked(memory) as connection:
         connection.execute("DELETE FROM vote_reason")

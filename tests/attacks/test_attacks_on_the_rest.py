@@ -53,7 +53,7 @@ LEDGER_ROWS = {
 
 
 @pytest.mark.parametrize("name", LEDGER_ROWS)
-def test_an_edit_beside_the_entries_is_found(built: Path, tmp_path: Path, name: str) -> None:
+def test_edit_outside_the_entries_is_found(built: Path, tmp_path: Path, name: str) -> None:
     sql, owner, bundle = LEDGER_ROWS[name]
     attacked = Attacked.copy(built, tmp_path)
 
@@ -101,7 +101,7 @@ def test_an_edited_log_is_found(built: Path, tmp_path: Path, name: str, remember
     assert expected | gone == codes(attacked.verified())
 
 
-def test_emptied_tables_and_old_backups_are_found_with_memory_and_only_with_it(built: Path, tmp_path: Path) -> None:
+def test_emptied_tables_are_found_only_with_saved_state(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path, remembered=True)
     saved = attacked.saved_checkpoint()
     for table in ("transactions", "ledger_checkpoint", "ledger_node", "ledger_log", "revision", "import_run", "fact"):
@@ -115,7 +115,7 @@ def test_emptied_tables_and_old_backups_are_found_with_memory_and_only_with_it(b
     assert attacked.verified().ok
 
 
-def test_a_backup_put_back_is_a_rollback_with_memory_and_only_with_it(built: Path, tmp_path: Path) -> None:
+def test_rollback_to_a_backup_is_found_only_with_saved_state(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
     with attacked.opened() as memory:
         for number in range(4):
@@ -136,7 +136,7 @@ def test_a_backup_put_back_is_a_rollback_with_memory_and_only_with_it(built: Pat
     assert attacked.verified(accept=True).ok
 
 
-def test_a_log_cut_back_to_a_checkpoint_is_a_rollback_with_memory_and_only_with_it(built: Path, tmp_path: Path) -> None:
+def test_truncation_to_a_checkpoint_is_found_only_with_saved_state(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path, remembered=True)
     saved = attacked.saved_checkpoint()
     attacked.sql.execute("DELETE FROM revision WHERE idx >= 14")
@@ -153,7 +153,7 @@ def test_a_log_cut_back_to_a_checkpoint_is_a_rollback_with_memory_and_only_with_
     assert ({"ROLLBACK"}, set()) == (codes(attacked.checked(bundle, saved=saved)), codes(attacked.checked(bundle)))
 
 
-def test_a_fork_of_one_size_shown_to_two_clients_is_a_split_view(built: Path, tmp_path: Path) -> None:
+def test_two_forks_of_equal_size_are_a_split_view(built: Path, tmp_path: Path) -> None:
     forks = []
     for name in ("one", "two"):
         (tmp_path / name).mkdir()
@@ -171,7 +171,7 @@ def test_a_fork_of_one_size_shown_to_two_clients_is_a_split_view(built: Path, tm
 
 
 @pytest.mark.parametrize("name", ["trust.txt", "policy.json", "keys.txt", "TRUST"])
-def test_a_bundle_that_brings_its_own_trust_is_refused(built: Path, tmp_path: Path, name: str) -> None:
+def test_trust_file_inside_the_bundle_is_refused(built: Path, tmp_path: Path, name: str) -> None:
     attacked = Attacked.copy(built, tmp_path)
     bundle = attacked.exported()
     (bundle / name).write_text(f"log {attacked.value('SELECT vkey FROM ledger_log')}\n")
@@ -180,7 +180,7 @@ def test_a_bundle_that_brings_its_own_trust_is_refused(built: Path, tmp_path: Pa
     assert {"REFUSED"} == codes(verify_path(bundle, bundle / name))
 
 
-def test_a_log_rewritten_under_another_key_is_not_the_one_that_is_trusted(built: Path, tmp_path: Path) -> None:
+def test_log_rewritten_with_another_key_is_not_trusted(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path, remembered=True)
     trust = tmp_path / "kept-trust.txt"
     trust.write_text(f"log {attacked.value('SELECT vkey FROM ledger_log')}\n")
@@ -284,7 +284,7 @@ def test_an_edited_fact_is_found(built: Path, tmp_path: Path, name: str, remembe
 # Schema
 
 
-def test_a_view_in_the_place_of_the_log_is_found(built: Path, tmp_path: Path) -> None:
+def test_log_table_replaced_by_a_view_is_found(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
     attacked.sql.execute("ALTER TABLE transactions RENAME TO hidden")
     attacked.sql.execute("CREATE VIEW transactions AS SELECT * FROM hidden WHERE idx <> 13")
@@ -316,7 +316,7 @@ def test_a_changed_schema_is_found(built: Path, tmp_path: Path, sql: str) -> Non
     assert SCHEMA == codes(attacked.verified())
 
 
-def test_tables_that_were_made_lax_and_filled_with_other_types_are_found(built: Path, tmp_path: Path) -> None:
+def test_non_strict_tables_with_wrong_types_are_found(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
     attacked.sql.execute("PRAGMA writable_schema = ON")
     attacked.sql.execute("UPDATE sqlite_schema SET sql = replace(sql, 'STRICT, ', '') WHERE name = 'transactions'")
@@ -327,7 +327,7 @@ def test_tables_that_were_made_lax_and_filled_with_other_types_are_found(built: 
     assert SCHEMA == codes(attacked.verified())
 
 
-def test_triggers_hidden_by_way_of_the_schema_table_are_missed(built: Path, tmp_path: Path) -> None:
+def test_triggers_removed_through_the_schema_table_are_found(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
     attacked.sql.execute("PRAGMA writable_schema = ON")
     attacked.sql.execute("DELETE FROM sqlite_schema WHERE type = 'trigger'")
@@ -342,7 +342,7 @@ def test_triggers_hidden_by_way_of_the_schema_table_are_missed(built: Path, tmp_
 # Proofs
 
 
-def test_a_proof_holds_for_its_text_alone(built: Path, tmp_path: Path) -> None:
+def test_proof_is_valid_only_for_its_own_text(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
     proof, fact_id = tmp_path / "proof.json", attacked.fact_of(13)
     with attacked.opened() as memory:
@@ -380,7 +380,7 @@ def test_a_proof_under_a_checkpoint_of_another_key_is_found(built: Path, tmp_pat
     assert SIG == codes(attacked.checked(proof))
 
 
-def test_a_damaged_file_of_the_memory_is_an_error_and_no_clean_bill(built: Path, tmp_path: Path) -> None:
+def test_damaged_saved_state_is_an_error(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path, remembered=True)
     (kept,) = (attacked.home / "verified").glob("*.json")
     kept.write_text("{")
@@ -389,7 +389,7 @@ def test_a_damaged_file_of_the_memory_is_an_error_and_no_clean_bill(built: Path,
         attacked.verified()
 
 
-def test_what_was_found_is_not_remembered_as_good(built: Path, tmp_path: Path) -> None:
+def test_failed_verification_does_not_update_saved_state(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path, remembered=True)
     (kept,) = (attacked.home / "verified").glob("*.json")
     before = kept.read_bytes()
@@ -400,7 +400,7 @@ def test_what_was_found_is_not_remembered_as_good(built: Path, tmp_path: Path) -
     assert before == kept.read_bytes()
 
 
-def test_work_goes_on_after_an_attack_and_the_finding_stays(built: Path, tmp_path: Path) -> None:
+def test_writes_continue_after_an_attack_and_the_finding_persists(built: Path, tmp_path: Path) -> None:
     attacked = Attacked.copy(built, tmp_path)
     attacked.sql.execute("UPDATE revision SET content = 'forged' WHERE idx = 13")
     with attacked.opened() as memory:

@@ -1,26 +1,30 @@
-"""Attacks on the entries of the votes log, at every level of means and for every memory, and the exact codes of each.
+"""Attacks on entries of the votes log, for every attacker level and kind of saved state, with their exact codes.
 
-The design's table of attacks says what must be printed; here is all that is. Where the two differ, this is why:
+The design's attack table lists the codes that must be reported; these tests list all that are. The differences:
 
-- A changed entry changes the tree: TREE_STATE (the state row is the old one) and HISTORY_REWRITTEN (so is the root that
-  was signed) come with LEAF_HASH. An entry that nobody signed has no effect in the policy pass, the tables count it:
-  STATE_POLICY; where weights followed from it, WEIGHT_POLICY. Of texts the owner alone knows: FACT_CHANGED.
-- An attacker without keys who recomputes all leaves valid signatures over another root: HISTORY_REWRITTEN or TRUNCATED
-  where the table has CHECKPOINT_SIG, which comes with a key of the attacker's own. The quorum is a matter of a trust
-  policy: an outsider is told CHECKPOINT_SIG at the level of the log's key, the owner is not.
-- A shorter log is ROLLBACK to every memory of it; one that was refilled to its size is HISTORY_REWRITTEN. Who holds the
-  log's own signature for another root of that size is told SPLIT_VIEW.
-- A stranger who signs with a key of its own has good signatures: KEY_NOT_VALID, where the table has EVENT_SIG and
-  AGENT_SIG for those who name a key that they do not have. The offline verifier says one thing of an event that stands
-  there twice, EVENT_TWICE; the owner is also told KEY_NOT_VALID where its key is no longer the one, or not new.
-- The offline verifier reads a leaf in one form only: a name or a fact id that is none is LEAF_FORM there, and the owner
-  is told that its signature is bad. An event signed for another log, or trust that nobody vouches for, is LEAF_FORM to the
-  owner and EVENT_SIG there. It checks signatures last, so that what an event with a bad one brings about counts there:
-  of WEIGHT_POLICY, which only follows from such an event, one of the two may be told and the other not.
+A changed entry changes the tree, so LEAF_HASH comes with TREE_STATE (the state row is outdated) and HISTORY_REWRITTEN
+(so is the signed root). An unsigned entry is ignored by the policy pass but counted in the tables, which gives
+STATE_POLICY, and WEIGHT_POLICY if it affected weights. Only the owner has the texts and can get FACT_CHANGED.
 
-Not found without memory, since nothing is wrong with what is there: another time of an entry, entries that are missing
-or replaced where the log's key sealed the rest (to the owner), or all keys did. Never found: what the server may always
-do, a vote for an agent whose key it keeps and an untrusted agent that it takes in.
+An attacker without keys who recomputes all hashes leaves valid signatures over another root. That is HISTORY_REWRITTEN
+or TRUNCATED; CHECKPOINT_SIG appears if the attacker signs with their own key. The quorum belongs to a trust policy, so
+if the attacker has the log's key, an outsider gets CHECKPOINT_SIG and the owner does not.
+
+A shorter log is ROLLBACK against any saved state, and one refilled to its old size is HISTORY_REWRITTEN. A verifier
+that holds the log's signature over another root of that size gets SPLIT_VIEW.
+
+An attacker who signs events with their own key has valid signatures, which gives KEY_NOT_VALID. EVENT_SIG and AGENT_SIG
+are for attackers who name a key that they do not have. For a duplicated event, the offline verifier reports only
+EVENT_TWICE; the owner also gets KEY_NOT_VALID if the event's key is no longer current, or is not new.
+
+The offline verifier accepts one leaf format only: an invalid name or fact id is LEAF_FORM offline and a bad signature
+for the owner. An event signed for another log, or trust without a voucher, is LEAF_FORM for the owner and EVENT_SIG
+offline. The offline verifier checks signatures last, so it applies the effects of a badly signed event. A WEIGHT_POLICY
+that follows only from such an event may therefore be reported by just one of the two.
+
+Undetectable without saved state, because the log is consistent: a changed entry time, and missing or replaced entries
+if the rest was sealed with the log's key (for the owner) or with all keys. Never detected, because the server is
+allowed to do it: voting for an agent whose key it stores, and registering an untrusted agent.
 """
 
 from pathlib import Path
@@ -198,7 +202,7 @@ TABLE |= {(case.name, level): case for case in APART for level in case.levels}
 
 @pytest.mark.usefixtures("libsodium")
 @pytest.mark.parametrize(("name", "level", "memories"), mark_levels(TABLE))
-def test_an_attack_on_the_entries_shows_exactly_this(
+def test_attack_on_entries_gives_the_expected_codes(
     voted: BuiltLedger, tmp_path: Path, name: str, level: str, memories: tuple[str, ...]
 ) -> None:
     found = matrix.carried_out(matrix.BY_NAME[name], level, voted, tmp_path, memories)
@@ -207,21 +211,19 @@ def test_an_attack_on_the_entries_shows_exactly_this(
 
 
 @pytest.mark.parametrize("name", ["a signature for another one", "a forged event: trust"])
-def test_signatures_that_the_verifier_judges_by_itself_show_the_same(
-    voted: BuiltLedger, tmp_path: Path, name: str
-) -> None:
+def test_builtin_signature_check_gives_the_same_codes(voted: BuiltLedger, tmp_path: Path, name: str) -> None:
     found = matrix.carried_out(matrix.BY_NAME[name], EDIT, voted, tmp_path)
 
     assert TABLE[name, EDIT].told(EDIT) == found
 
 
-def test_every_attack_on_the_entries_is_in_the_table_at_every_level_it_makes_sense_at() -> None:
+def test_table_covers_every_attack_at_every_applicable_level() -> None:
     there = [*on_entries.ATTACKS, *on_history.ATTACKS]
 
     assert {(attack.name, level) for attack in there for level in attack.levels} == set(TABLE)
 
 
-def test_what_nobody_finds_is_allowed_to_a_server() -> None:
+def test_undetected_attacks_are_allowed_server_actions() -> None:
     names = {name for (name, level), row in TABLE.items() if unseen(row.told(level))}
 
     assert {"a vote that the server signed for its agent", "an untrusted agent that nobody asked for"} == names

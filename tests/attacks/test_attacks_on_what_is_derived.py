@@ -1,4 +1,4 @@
-"""Attacks that add what no entry recorded, hide behind an index or a name, or put values of another type."""
+"""Attacks that add unrecorded data, hide behind an index or a name, or store values of the wrong type."""
 
 import apsw
 import pytest
@@ -54,7 +54,7 @@ ATTACKS = {
 
 
 @pytest.mark.parametrize("attack", ATTACKS)
-def test_what_no_entry_recorded_is_found(attacked: Attacked, attack: str) -> None:
+def test_data_without_a_ledger_entry_is_found(attacked: Attacked, attack: str) -> None:
     sql, expected = ATTACKS[attack]
 
     attacked.sql.execute("PRAGMA foreign_keys = OFF")
@@ -84,7 +84,7 @@ def test_a_revision_that_an_index_leaves_out_is_found(attacked: Attacked) -> Non
     assert "FACT_CHANGED" in codes(again.verified())
 
 
-def test_only_people_can_take_a_replaced_file_as_it_is(attacked: Attacked) -> None:
+def test_only_humans_can_accept_a_replaced_database(attacked: Attacked) -> None:
     attacked.sql.execute("DELETE FROM transactions")
     with attacked.opened() as memory:
         report = memory.call(VerifyLedger())

@@ -1,13 +1,14 @@
-"""Attacks beside the entries of the votes log: checkpoints, tree, batches, what the votes come to, facts and reasons.
+"""Attacks outside the entries of the votes log: checkpoints, tree, batches, derived tables, facts and reasons.
 
-Where this differs from the design's table of attacks: an edited checkpoint is CHECKPOINT_SIG where its note says other
-than its row, CHECKPOINT_SEQ where one is missing or the node's own row counts others; BATCH_ROOT is for the batches of
-votes. What is not in a bundle an outsider cannot see: there the second set is empty. A fact's project, times and author
-are in the transactions log alone: `cortex ledger verify` finds them, `cortex vote-ledger verify` what was voted on.
+Differences from the design's attack table: an edited checkpoint is CHECKPOINT_SIG if its note disagrees with its row,
+and CHECKPOINT_SEQ if one is missing or the node's row has another count. BATCH_ROOT is for vote batches. An outsider
+sees only the bundle, so the second set of codes is empty for anything else. A fact's project, times and author are only
+in the transactions log: `cortex ledger verify` checks them, and `cortex vote-ledger verify` checks the content that was
+voted on.
 
-Not found: a checkpoint that is gone with the count of it, since the entries below it and the checkpoints after it are
-all there; a reason that is gone, since a ballot may come with the digest of a reason alone; to the owner, cosignatures
-that are gone, since a trust policy says which are needed.
+Not detected: a checkpoint removed together with its count, because the entries below it and the later checkpoints are
+intact; a missing reason, because a ballot may carry only the reason's digest; and, for the owner, missing cosignatures,
+because only a trust policy says which are required.
 """
 
 import itertools
@@ -104,7 +105,7 @@ TABLE = {(case.name, level): case for case in CASES for level in case.levels}
 
 @pytest.mark.usefixtures("libsodium")
 @pytest.mark.parametrize(("name", "level", "memories"), mark_levels(TABLE))
-def test_an_attack_beside_the_entries_shows_exactly_this(
+def test_attack_outside_entries_gives_the_expected_codes(
     request: pytest.FixtureRequest, tmp_path: Path, name: str, level: str, memories: tuple[str, ...]
 ) -> None:
     attack = matrix.BY_NAME[name]
@@ -115,14 +116,14 @@ def test_an_attack_beside_the_entries_shows_exactly_this(
     assert told_to(memories, TABLE[name, level].told(level)) == found
 
 
-def test_every_attack_beside_the_entries_is_in_the_table() -> None:
+def test_table_covers_every_attack_outside_entries() -> None:
     there = {(attack.name, level) for attack in on_tables.ATTACKS for level in attack.levels}
 
     assert there == set(TABLE)
     assert len(matrix.ATTACKS) == len(matrix.BY_NAME)
 
 
-def test_a_ledger_that_is_to_be_attacked_has_events_of_every_kind(voted: BuiltLedger, tmp_path: Path) -> None:
+def test_target_ledger_has_every_event_kind(voted: BuiltLedger, tmp_path: Path) -> None:
     with Memory(voted.copy(tmp_path), tmp_path / "home", Clock()) as memory:
         kinds = {row[0] for row in memory.sql().execute("SELECT kind FROM vote_ledger")}
 
@@ -133,7 +134,7 @@ def test_a_ledger_that_is_to_be_attacked_has_events_of_every_kind(voted: BuiltLe
 
 
 @pytest.mark.usefixtures("libsodium")
-def test_the_matrix_is_the_same_for_the_same_seed_and_names_every_memory(tmp_path: Path) -> None:
+def test_matrix_is_deterministic_and_covers_every_saved_state(tmp_path: Path) -> None:
     one, other = (
         list(itertools.islice(matrix.rows(tmp_path / name, 3, lambda *_: None), 8)) for name in ("one", "other")
     )
@@ -146,7 +147,7 @@ def test_the_matrix_is_the_same_for_the_same_seed_and_names_every_memory(tmp_pat
     assert (["AGENT_SIG", "CHAIN_LINK", "HISTORY_REWRITTEN"], None) == (one[0].outsider, one[1].outsider)
 
 
-def test_what_nobody_finds_is_allowed_to_a_server() -> None:
+def test_undetected_attacks_are_allowed_server_actions() -> None:
     names = {name for (name, level), row in TABLE.items() if unseen(row.told(level))}
 
     assert {"a checkpoint less, and the node's row with it", "a reason deleted"} == names

@@ -1,7 +1,7 @@
-"""A changed bit in any column of any row of the votes tables is found by a full verification.
+"""A full verification detects a changed bit in any column of the votes tables.
 
-Left out is what nothing tells: whether a file was put back (`vote_seal.restored`), timestamps by an authority
-(`vote_checkpoints.external_proof`), and the lines of witnesses, which whoever has a trust policy checks.
+Excluded are values that it cannot check: the restore flag (`vote_seal.restored`), external timestamps
+(`vote_checkpoints.external_proof`), and witness signatures, which need a trust policy.
 """
 
 import struct
@@ -139,20 +139,18 @@ def test_a_changed_bit_is_found(small: Attacker, place: tuple[str, str], row: in
 
 @settings(max_examples=examples(10, 200), suppress_health_check=[HealthCheck.filter_too_much])
 @given(st.sampled_from(LARGE), st.integers(0, 200), st.integers(0, 8 * BYTES))
-def test_a_changed_bit_of_what_is_stored_of_tree_and_batches_is_found(
-    large: Attacker, place: tuple[str, str], row: int, bit: int
-) -> None:
+def test_changed_bit_in_tree_or_batches_is_found(large: Attacker, place: tuple[str, str], row: int, bit: int) -> None:
     report = found(large, place, row, bit, thorough=False)
 
     assert (False, 1) == (report.ok, report.exit_code)
 
 
-def test_without_a_change_nothing_is_found(small: Attacker, large: Attacker) -> None:
+def test_unchanged_ledger_has_no_findings(small: Attacker, large: Attacker) -> None:
     assert [] == verified(small, thorough=True).findings == verified(large, thorough=True).findings
 
 
 @pytest.mark.parametrize("place", [*ALL, *LARGE], ids=".".join)
-def test_a_column_that_is_emptied_is_found(small: Attacker, large: Attacker, place: tuple[str, str]) -> None:
+def test_emptied_column_is_found(small: Attacker, large: Attacker, place: tuple[str, str]) -> None:
     table, column = place
     at = large if place in LARGE else small
     if at.value(f"SELECT 1 FROM {table} WHERE {column} IS NOT NULL") is None:
@@ -169,7 +167,7 @@ def test_a_column_that_is_emptied_is_found(small: Attacker, large: Attacker, pla
 
 
 @pytest.mark.parametrize("table", [table for table in COLUMNS | STORED if table != "vote_reason"])
-def test_a_row_that_is_taken_away_is_found(small: Attacker, large: Attacker, table: str) -> None:
+def test_deleted_row_is_found(small: Attacker, large: Attacker, table: str) -> None:
     at = large if table in STORED else small
     key = ", ".join(str(row[1]) for row in at.sql.execute(f"PRAGMA table_info({table})") if row[5])
     at.sql.execute("SAVEPOINT changed")

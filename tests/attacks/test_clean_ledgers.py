@@ -100,7 +100,7 @@ CHANGES = st.lists(
 
 @settings(max_examples=examples(10, 100), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(CHANGES, st.integers(1, 7))
-def test_any_sequence_of_changes_is_clean_and_incremental_verification_equals_full(
+def test_random_changes_verify_both_incrementally_and_fully(
     tmp_path_factory: pytest.TempPathFactory, changes: list[tuple[str, int]], every: int
 ) -> None:
     folder = tmp_path_factory.mktemp("any")
@@ -156,9 +156,7 @@ def test_a_chain_of_renames_is_clean(memory: Memory) -> None:
     clean(memory)
 
 
-def test_a_copy_without_the_key_goes_on_as_a_new_origin_that_names_the_old_one(
-    memory: Memory, opening: Opening, tmp_path: Path
-) -> None:
+def test_copy_without_the_key_starts_a_linked_origin(memory: Memory, opening: Opening, tmp_path: Path) -> None:
     grow(memory, 300)
     fact = memory.store("revised by the copy")
     memory.close()
@@ -178,7 +176,7 @@ def test_a_copy_without_the_key_goes_on_as_a_new_origin_that_names_the_old_one(
     check_bundle(copy, tmp_path / "bundle")
 
 
-def test_what_a_new_origin_names_cannot_be_changed_behind_it(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_change_to_a_parent_origin_is_found(memory: Memory, opening: Opening, tmp_path: Path) -> None:
     memory.store("one")
     memory.store("two")
     memory.close()
@@ -229,7 +227,7 @@ def test_checkpoints_are_signed_by_count_and_by_time(opening: Opening) -> None:
     clean(memory)
 
 
-def test_a_checkpoint_of_an_unchanged_log_is_the_same_one(memory: Memory) -> None:
+def test_unchanged_log_reuses_its_checkpoint(memory: Memory) -> None:
     memory.store("one")
 
     assert memory.call(MakeCheckpoint()) == memory.call(MakeCheckpoint())
@@ -248,7 +246,7 @@ def test_verification_is_clean_while_other_processes_write(memory: Memory) -> No
     assert 122 == clean(memory).logs[0].size
 
 
-def test_a_large_ledger_is_verified_in_a_process_of_its_own(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_ledger_is_verified_in_a_subprocess(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "VERIFY_INLINE_LEAVES", 300)
     monkeypatch.setattr(facts_log, "verify", None)  # not here
     grow(memory, limits.VERIFY_INLINE_LEAVES + 1)
@@ -260,7 +258,7 @@ def test_a_large_ledger_is_verified_in_a_process_of_its_own(memory: Memory, monk
     assert {"FACT_CHANGED"} == codes(memory.call(VerifyLedger()))
 
 
-def test_what_was_verified_is_read_no_second_time(memory: Memory) -> None:
+def test_incremental_verification_skips_verified_entries(memory: Memory) -> None:
     grow(memory, 40)
     clean(memory)
     grow(memory, 50)

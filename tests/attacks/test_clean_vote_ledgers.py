@@ -1,4 +1,4 @@
-"""Clean votes ledgers of many shapes raise no alarm: to their owner in every mode, to outsiders with every format."""
+"""Clean votes ledgers of many shapes verify, for the owner in every mode and for outsiders in every format."""
 
 import shutil
 from collections.abc import Callable, Iterator
@@ -105,7 +105,7 @@ def test_a_ledger_of_any_size_is_clean(memory: Memory, tmp_path: Path, votes: in
     told_alike(memory, checked(memory, tmp_path / "bundle", verdicts=True))
 
 
-def test_a_ledger_is_clean_as_it_grows_and_what_was_verified_is_read_no_second_time(memory: Memory) -> None:
+def test_growing_ledger_verifies_incrementally(memory: Memory) -> None:
     before = 0
     for votes in (1, 2, 255, 256, 257, 999, 1000, 1001):
         grow(memory, votes)
@@ -134,7 +134,7 @@ def test_every_kind_of_event_leaves_a_clean_ledger_in_every_mode(scripted: Memor
     assert any(line.startswith("receipts: ") and "compared" in line for line in told.outside)
 
 
-def test_every_kind_of_event_leaves_a_clean_ledger_to_who_kept_receipts(scripted: Memory, voted: BuiltLedger) -> None:
+def test_every_event_kind_verifies_against_saved_receipts(scripted: Memory, voted: BuiltLedger) -> None:
     told = clean(scripted, receipts=[str(path) for path in voted.receipts])
 
     assert [True] == [line.startswith("receipts: ") and line.endswith(" compared") for line in told.outside]
@@ -156,9 +156,7 @@ def test_every_kind_of_event_leaves_a_clean_bundle(
     assert "ok  outside memory: 1 checkpoint, 28 receipts" in report.notes
 
 
-def test_cosigned_checkpoints_are_what_a_trust_policy_asks_for(
-    scripted: Memory, voted: BuiltLedger, tmp_path: Path
-) -> None:
+def test_cosigned_checkpoints_satisfy_a_trust_policy(scripted: Memory, voted: BuiltLedger, tmp_path: Path) -> None:
     scripted.call(ExportVotes(path=str(tmp_path / "bundle")))
     trust = tmp_path / "policy.txt"
     trust.write_text(voted.trust)
@@ -183,7 +181,7 @@ CHANGES = st.lists(
 @pytest.mark.usefixtures("libsodium")
 @settings(max_examples=examples(5, 60), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(CHANGES)
-def test_any_sequence_of_changes_is_clean_and_incremental_verification_equals_full(
+def test_random_changes_verify_both_incrementally_and_fully(
     tmp_path_factory: pytest.TempPathFactory, changes: list[tuple[str, int]]
 ) -> None:
     folder = tmp_path_factory.mktemp("any")
@@ -252,7 +250,7 @@ def change_fact(memory: Memory, kind: str, live: list[str], index: int, at: int)
 
 
 @pytest.mark.usefixtures("libsodium")
-def test_settling_over_months_is_clean(memory: Memory, tmp_path: Path) -> None:
+def test_months_of_settlements_verify(memory: Memory, tmp_path: Path) -> None:
     for name in ("ann", "bob", "cay", "dan"):
         memory.call(AddAgent(name=name))
     for month in range(8):
@@ -288,7 +286,7 @@ def put_back(memory: Memory, backup: Path) -> Memory:
     return memory.reopen()
 
 
-def test_a_restored_ledger_is_clean_once_the_lost_votes_were_handed_in_again(memory: Memory, tmp_path: Path) -> None:
+def test_restored_ledger_verifies_after_lost_votes_are_resubmitted(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring asks the clock of the machine
     facts = memory.call(StoreFacts(facts=[NewFact(content=f"fact {n}") for n in range(4)])).facts
     for name in ("ann", "bob"):
@@ -321,7 +319,7 @@ def leaves(bundle: Path) -> Iterator[dict[str, Any]]:
         yield leaf
 
 
-def test_a_ledger_that_another_node_key_goes_on_with_is_clean(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_ledger_continued_with_another_node_key_verifies(memory: Memory, opening: Opening, tmp_path: Path) -> None:
     grow(memory, 20)
     memory.call(MakeVoteCheckpoint())
     memory.close()

@@ -1,4 +1,4 @@
-"""Restoring and migrating: verified before and after, nothing lost, other processes see it."""
+"""Restore and migration: verified before and after, lossless, and visible to other processes."""
 
 import asyncio
 import json
@@ -45,7 +45,7 @@ def backed_up(path: Path, target: Path, *facts: str) -> None:
         memory.backup(str(target))
 
 
-def test_a_backup_is_one_private_file_that_holds_everything(home: Path) -> None:
+def test_backup_is_one_complete_private_file(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one", "two")
 
     shutil.copy(home / "b.bak", home / "copy.db")
@@ -55,7 +55,7 @@ def test_a_backup_is_one_private_file_that_holds_everything(home: Path) -> None:
     assert not (home / "b.bak-wal").exists()
 
 
-def test_restoring_brings_back_the_backup_and_keeps_what_was_there(home: Path) -> None:
+def test_restore_loads_the_backup_and_saves_the_replaced_database(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     with cortex.open(home / "a.db") as memory:
         memory.store("two")
@@ -67,7 +67,7 @@ def test_restoring_brings_back_the_backup_and_keeps_what_was_there(home: Path) -
     assert ["one", "two"] == contents(Path(restored.before))
 
 
-def test_a_restored_file_goes_on_as_a_new_origin_that_names_the_old_one(home: Path) -> None:
+def test_restored_database_starts_a_linked_origin(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     with cortex.open(home / "a.db") as memory:
         before = memory.status().origin
@@ -86,7 +86,7 @@ def test_a_restored_file_goes_on_as_a_new_origin_that_names_the_old_one(home: Pa
     assert parents[1][0].startswith(f"{before} 2 ")
 
 
-def test_restoring_again_and_again_raises_no_alarm(home: Path) -> None:
+def test_repeated_restores_verify(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
     for number in range(3):
@@ -96,7 +96,7 @@ def test_restoring_again_and_again_raises_no_alarm(home: Path) -> None:
             assert memory.verify().ok
 
 
-def test_restoring_into_a_place_without_a_file_makes_it(home: Path) -> None:
+def test_restore_creates_a_missing_database(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
     restored = maintenance.restore(configured(home / "new.db"), home / "b.bak", silent)
@@ -129,9 +129,7 @@ def emptied(connection: apsw.Connection) -> None:
 
 
 @pytest.mark.parametrize("attack", [tampered, emptied])
-def test_a_backup_that_was_tampered_with_is_refused_and_nothing_changes(
-    home: Path, attack: Callable[[apsw.Connection], None]
-) -> None:
+def test_tampered_backup_is_refused_without_changes(home: Path, attack: Callable[[apsw.Connection], None]) -> None:
     backed_up(home / "a.db", home / "b.bak", "one", "two")
     connection = apsw.Connection(str(home / "b.bak"))
     attack(connection)
@@ -143,7 +141,7 @@ def test_a_backup_that_was_tampered_with_is_refused_and_nothing_changes(
     assert ["one", "two"] == contents(home / "a.db")
 
 
-def test_what_is_no_backup_is_refused(home: Path) -> None:
+def test_file_that_is_not_a_backup_is_refused(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     (home / "text").write_text("no database")
     sqlite3.connect(home / "foreign.db").execute("CREATE TABLE t (a)").connection.close()
@@ -158,7 +156,7 @@ def test_what_is_no_backup_is_refused(home: Path) -> None:
     assert ["one"] == contents(home / "a.db")
 
 
-def test_a_process_that_has_the_file_open_sees_the_restored_state_and_can_write_to_it(home: Path) -> None:
+def test_running_process_can_read_and_write_after_a_restore(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     code = (
         "import cortex, sys\n"
@@ -224,7 +222,7 @@ def _unrecorded(tx: apsw.Connection, content: str) -> None:
     )
 
 
-def test_a_backup_of_an_older_schema_is_restored_in_the_present_one(home: Path) -> None:
+def test_restore_migrates_an_older_backup(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     older(home / "old.bak")
     before = (home / "old.bak").read_bytes()
@@ -236,7 +234,7 @@ def test_a_backup_of_an_older_schema_is_restored_in_the_present_one(home: Path) 
     assert [] == [file.name for file in home.iterdir() if file.is_dir() and file.name != "home"]
 
 
-def test_a_backup_of_an_older_schema_that_does_not_verify_is_refused_and_nothing_changes(home: Path) -> None:
+def test_tampered_older_backup_is_refused_without_changes(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     older(home / "old.bak", "a fact that no entry recorded")
     before = sorted(home.iterdir())
@@ -248,14 +246,14 @@ def test_a_backup_of_an_older_schema_that_does_not_verify_is_refused_and_nothing
     assert before == sorted(home.iterdir())
 
 
-def test_a_backup_that_is_not_there_is_told_as_that(home: Path) -> None:
+def test_missing_backup_is_reported(home: Path) -> None:
     with pytest.raises(cortex.Unavailable, match="there is no file") as refused:
         maintenance.restore(configured(home / "a.db"), home / "missing", silent)
 
     assert "backup" in refused.value.hint
 
 
-def test_a_restore_whose_outcome_cannot_be_remembered_says_so(home: Path) -> None:
+def test_restore_reports_failure_to_save_verification_state(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     (home / "file").touch()
     chosen = settings.load(flags={"db": home / "a.db", "home": home / "file"}, environ={}, cwd=home)
@@ -267,9 +265,7 @@ def test_a_restore_whose_outcome_cannot_be_remembered_says_so(home: Path) -> Non
     assert ["one"] == contents(home / "a.db")
 
 
-def test_migrating_a_locked_file_waits_no_longer_than_the_settings_say(
-    home: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_migration_respects_the_lock_timeout(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     other = apsw.Connection(str(home / "b.bak"))
     other.execute("BEGIN EXCLUSIVE")
@@ -290,7 +286,7 @@ def test_migrating_a_locked_file_waits_no_longer_than_the_settings_say(
     assert [100] == waits
 
 
-def test_nothing_that_others_commit_while_a_backup_is_restored_is_lost(home: Path) -> None:
+def test_commits_during_a_restore_are_not_lost(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", *(f"fact {number}" for number in range(300)))
     code = (
         "import cortex, sys\n"
@@ -320,7 +316,7 @@ def test_nothing_that_others_commit_while_a_backup_is_restored_is_lost(home: Pat
         assert memory.verify().ok
 
 
-def test_a_file_by_two_names_has_one_key_and_one_origin(home: Path) -> None:
+def test_symlinked_database_shares_key_and_origin(home: Path) -> None:
     (home / "link.db").symlink_to(home / "real.db")
     for name in ("real.db", "link.db", "real.db", "link.db"):
         with cortex.open(home / name) as memory:
@@ -333,7 +329,7 @@ def test_a_file_by_two_names_has_one_key_and_one_origin(home: Path) -> None:
     assert not (home / "link.db.key").exists()
 
 
-def test_a_file_with_a_second_name_is_refused(home: Path) -> None:
+def test_hard_linked_database_is_refused(home: Path) -> None:
     with cortex.open(home / "a.db") as memory:
         memory.store("one")
     (home / "b.db").hardlink_to(home / "a.db")
@@ -345,7 +341,7 @@ def test_a_file_with_a_second_name_is_refused(home: Path) -> None:
 # What is told of the file that was replaced.
 
 
-def test_a_restore_counts_facts_as_the_status_does(home: Path) -> None:
+def test_restore_and_status_count_the_same_facts(home: Path) -> None:
     with cortex.open(home / "a.db") as memory:
         memory.revise(memory.store("one").id, content="one and a half")
         memory.retract(memory.store("two").id)
@@ -357,7 +353,7 @@ def test_a_restore_counts_facts_as_the_status_does(home: Path) -> None:
         assert 1 == memory.status().facts == restored.facts
 
 
-def test_what_was_forgotten_since_the_backup_is_named_and_nothing_else(home: Path) -> None:
+def test_restore_lists_facts_forgotten_since_the_backup(home: Path) -> None:
     with cortex.open(home / "a.db") as memory:
         early, kept, late = (memory.store(text).id for text in ("early", "kept", "late"))
         memory.forget(early)
@@ -375,7 +371,7 @@ def test_what_was_forgotten_since_the_backup_is_named_and_nothing_else(home: Pat
         assert [kept] == [fact.id for fact in memory.list_facts()]
 
 
-def test_where_nothing_was_forgotten_or_replaced_nothing_is_told(home: Path) -> None:
+def test_restore_report_is_empty_if_nothing_was_undone(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
     over = maintenance.restore(configured(home / "a.db"), home / "b.bak", silent)
@@ -388,9 +384,7 @@ def test_where_nothing_was_forgotten_or_replaced_nothing_is_told(home: Path) -> 
 
 
 @pytest.mark.parametrize("bound", [2, 3])
-def test_no_more_forgotten_facts_are_named_than_the_bound(
-    home: Path, monkeypatch: pytest.MonkeyPatch, bound: int
-) -> None:
+def test_forgotten_fact_list_is_truncated_at_limit(home: Path, monkeypatch: pytest.MonkeyPatch, bound: int) -> None:
     with cortex.open(home / "a.db") as memory:
         ids = sorted(memory.store(f"fact {number}").id for number in range(3))
         memory.backup(str(home / "b.bak"))
@@ -403,7 +397,7 @@ def test_no_more_forgotten_facts_are_named_than_the_bound(
     assert (3, ids[:bound]) == (restored.forgotten, restored.forgotten_ids)
 
 
-def test_of_a_damaged_file_it_is_said_that_nothing_could_be_told(home: Path) -> None:
+def test_restore_reports_that_a_damaged_database_was_not_compared(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     with (home / "a.db").open("r+b") as file:
         file.write(b"SQLite format 3\0" + b"\xff" * 8000)
@@ -415,7 +409,7 @@ def test_of_a_damaged_file_it_is_said_that_nothing_could_be_told(home: Path) -> 
     assert "damaged" in restored.untold[0]
 
 
-def test_a_file_of_an_older_schema_that_is_replaced_is_compared_as_well(home: Path) -> None:
+def test_replaced_database_with_an_older_schema_is_compared(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
     older(home / "old.db")
 
@@ -424,7 +418,7 @@ def test_a_file_of_an_older_schema_that_is_replaced_is_compared_as_well(home: Pa
     assert (0, []) == (restored.forgotten, restored.untold)
 
 
-def test_a_file_with_a_name_that_a_uri_would_read_otherwise_is_compared(home: Path) -> None:
+def test_database_with_uri_characters_in_its_name_is_compared(home: Path) -> None:
     (home / "a?mode=memory#%41").mkdir()
     path = home / "a?mode=memory#%41" / "a.db"
     with cortex.open(path) as memory:
@@ -442,7 +436,7 @@ def told_by_the_command(home: Path, *words: str) -> str:
     return subprocess.run(argv, capture_output=True, text=True, check=True, cwd=home).stdout
 
 
-def test_the_command_says_what_a_restore_undid_and_how_to_do_it_again(home: Path) -> None:
+def test_command_lists_undone_changes_and_how_to_redo_them(home: Path) -> None:
     with cortex.open(home / "a.db", agent="tester") as memory:
         fact = memory.store("one").id
         memory.add_agent("bob")
@@ -459,7 +453,7 @@ def test_the_command_says_what_a_restore_undid_and_how_to_do_it_again(home: Path
     assert "facts" == lines[5].split()[0]
 
 
-def test_the_command_says_the_same_in_json(home: Path) -> None:
+def test_command_lists_undone_changes_in_json(home: Path) -> None:
     with cortex.open(home / "a.db", agent="tester") as memory:
         fact = memory.store("one").id
         memory.add_agent("bob")
@@ -474,7 +468,7 @@ def test_the_command_says_the_same_in_json(home: Path) -> None:
     assert (0, []) == (told["undone_more"], told["untold"])
 
 
-def test_the_command_says_no_more_than_there_is_to_say(home: Path) -> None:
+def test_command_omits_empty_sections(home: Path) -> None:
     backed_up(home / "a.db", home / "b.bak", "one")
 
     told = told_by_the_command(home)

@@ -25,7 +25,7 @@ def failing(breaker: Breaker, times: int) -> None:
         breaker.failed()
 
 
-def test_failures_in_a_row_open_it_and_one_success_between_them_does_not() -> None:
+def test_only_consecutive_failures_open_the_breaker() -> None:
     breaker = Breaker(failures=3, clock=Seconds())
 
     failing(breaker, 2)
@@ -38,7 +38,7 @@ def test_failures_in_a_row_open_it_and_one_success_between_them_does_not() -> No
     assert ("open", False) == (breaker.state, breaker.allows())
 
 
-def test_after_the_pause_one_may_try_and_its_success_lets_all_through() -> None:
+def test_successful_trial_after_the_pause_closes_the_breaker() -> None:
     clock = Seconds()
     breaker = Breaker(clock=clock)
     failing(breaker, circuit_breaker.BREAKER_FAILURES)
@@ -51,7 +51,7 @@ def test_after_the_pause_one_may_try_and_its_success_lets_all_through() -> None:
     assert [True] * 3 == [breaker.allows() for _ in range(3)]
 
 
-def test_a_trial_that_fails_opens_it_again_for_twice_as_long_up_to_a_limit() -> None:
+def test_failed_trial_doubles_the_pause_up_to_a_limit() -> None:
     clock = Seconds()
     breaker = Breaker(failures=1, pause_seconds=1, pause_seconds_max=3, clock=clock)
     pauses = []
@@ -65,7 +65,7 @@ def test_a_trial_that_fails_opens_it_again_for_twice_as_long_up_to_a_limit() -> 
     assert [1000, 2000, 3000, 3000] == pauses
 
 
-def test_a_trial_that_tells_nothing_is_not_waited_for_for_ever() -> None:
+def test_trial_without_an_outcome_times_out() -> None:
     clock = Seconds()
     breaker = Breaker(failures=1, clock=clock)
     breaker.failed()
@@ -79,7 +79,7 @@ def test_a_trial_that_tells_nothing_is_not_waited_for_for_ever() -> None:
 
 
 @given(st.lists(st.sampled_from(["allows", "succeeded", "failed", "wait"]), max_size=60))
-def test_it_never_stays_shut_once_everything_answers(steps: list[str]) -> None:
+def test_breaker_always_recovers_when_calls_succeed(steps: list[str]) -> None:
     clock = Seconds()
     breaker = Breaker(clock=clock)
     for step in steps:

@@ -1,4 +1,4 @@
-"""One POST: its outcome is a value, whatever the other side does, and what is for this machine goes nowhere else."""
+"""HTTP POST: failures are returned as values, and local requests never use a proxy."""
 
 import socket
 import threading
@@ -59,7 +59,7 @@ def test_a_response_that_is_cut_short_is_a_failure() -> None:
         assert HttpFailure("unreachable", "IncompleteRead") == post(url)
 
 
-def test_what_is_sent_arrives_with_its_type_and_headers() -> None:
+def test_body_content_type_and_headers_are_sent() -> None:
     seen: list[tuple[object, ...]] = []
 
     def answer(handler: BaseHTTPRequestHandler) -> None:
@@ -75,21 +75,21 @@ def test_what_is_sent_arrives_with_its_type_and_headers() -> None:
 
 
 @pytest.mark.parametrize("status", [201, 302, 307, 404, 500, 599])
-def test_any_status_is_an_answer_and_no_redirect_is_followed(status: int) -> None:
+def test_any_status_is_returned_and_redirects_are_not_followed(status: int) -> None:
     with serving(replying(status, b"said", ("Location", "http://127.0.0.1:1/"))) as url:
         found = post(url)
 
     assert HttpReply(status, b"said") == found
 
 
-def test_an_answer_may_have_as_many_bytes_as_are_read_and_not_one_more() -> None:
+def test_response_size_is_limited() -> None:
     with serving(replying(200, b"x" * 100)) as url:
         fits, large = post(url), post(url, most=99)
 
     assert (HttpReply(200, b"x" * 100), HttpFailure("large")) == (fits, large)
 
 
-def test_what_is_for_this_machine_is_sent_to_no_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_local_requests_bypass_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("http_proxy", "HTTP_PROXY", "all_proxy"):
         monkeypatch.setenv(name, "http://127.0.0.1:1/")
     monkeypatch.delenv("no_proxy", raising=False)
@@ -113,7 +113,7 @@ def test_a_remote_host_is_reached_through_the_proxy(monkeypatch: pytest.MonkeyPa
         assert HttpReply(200, url.encode()) == post(url)
 
 
-def test_whoever_drips_is_left_at_the_deadline() -> None:
+def test_slow_response_is_abandoned_at_the_deadline() -> None:
     done = threading.Event()
 
     def answer(handler: BaseHTTPRequestHandler) -> None:
@@ -174,7 +174,7 @@ def test_no_thread_outlasts_the_deadline(server: Callable[[], AbstractContextMan
     assert [] == [each for each in asking if each.is_alive()]
 
 
-def test_no_more_requests_are_under_way_than_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_concurrent_requests_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_post, "_room", threading.BoundedSemaphore(1))
     here, done = threading.Event(), threading.Event()
 
@@ -196,7 +196,7 @@ def test_no_more_requests_are_under_way_than_the_limit(monkeypatch: pytest.Monke
     assert [HttpReply(200, b"good"), HttpFailure("slow"), HttpReply(200, b"good")] == [*first, second, third]
 
 
-def test_what_is_not_there_and_what_speaks_no_http_cannot_be_reached() -> None:
+def test_missing_or_non_http_server_is_unreachable() -> None:
     with serving(lambda handler: handler.wfile.write(b"\0\xff\r\n")) as url:
         junk = post(url)
 
@@ -225,5 +225,5 @@ def test_what_is_not_there_and_what_speaks_no_http_cannot_be_reached() -> None:
         ),
     ],
 )  # fmt: skip
-def test_only_urls_of_http_without_a_password_can_be_asked(url: str, host: str | None) -> None:
+def test_only_http_urls_without_a_password_are_accepted(url: str, host: str | None) -> None:
     assert host == http_post.host_of(url)

@@ -8,14 +8,14 @@ import pytest
 from cortex.base.system import random_bytes
 
 
-def test_no_block_comes_twice() -> None:
+def test_blocks_never_repeat() -> None:
     drawn = [random_bytes.random_block() for _ in range(2_000)]
     assert {len(block) for block in drawn} == {random_bytes.BLOCK_BYTES}
     assert len(set(drawn)) == len(drawn)
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="there is no fork")
-def test_a_forked_process_draws_others_than_its_parent() -> None:
+def test_forked_process_gets_different_bytes() -> None:
     script = """
 import os
 from cortex.base.system import random_bytes

@@ -1,4 +1,4 @@
-"""Copies of a file in use: whole, consistent, the owner's alone, and never over anything."""
+"""Backups of a live database are complete, consistent and private, and never overwrite a file."""
 
 import asyncio
 import os
@@ -20,7 +20,7 @@ def _copy(database: Database, target: Path) -> None:
     asyncio.run(database.read(lambda tx: backup.copy_to(tx, target)))
 
 
-def test_a_copy_holds_what_the_file_holds_and_is_the_owners_alone(database: Database, tmp_path: Path) -> None:
+def test_copy_is_complete_and_private(database: Database, tmp_path: Path) -> None:
     folder = tmp_path / "copies"
     folder.mkdir()
     asyncio.run(database.write(insert("billing")))
@@ -53,7 +53,7 @@ def test_copies_made_while_others_write_are_consistent(path: Path) -> None:
     assert everything == contents(path)
 
 
-def test_a_copy_is_never_made_over_something(database: Database, tmp_path: Path) -> None:
+def test_copy_never_overwrites_a_file(database: Database, tmp_path: Path) -> None:
     target = tmp_path / "copy.db"
     target.write_text("something")
     dangling = tmp_path / "link.db"
@@ -72,7 +72,7 @@ def test_a_copy_into_a_missing_folder_is_refused(database: Database, tmp_path: P
         _copy(database, tmp_path / "missing" / "copy.db")
 
 
-def test_a_damaged_file_gives_no_copy_and_leaves_nothing_behind(path: Path, tmp_path: Path) -> None:
+def test_failed_copy_of_a_damaged_database_leaves_no_files(path: Path, tmp_path: Path) -> None:
     folder = tmp_path / "copies"
     folder.mkdir()
     with memory(path) as app:
@@ -88,7 +88,7 @@ def test_a_damaged_file_gives_no_copy_and_leaves_nothing_behind(path: Path, tmp_
     assert [] == list(folder.iterdir())
 
 
-def test_damage_says_what_to_do(path: Path) -> None:
+def test_damage_error_suggests_restore(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="a fact")))
     with path.open("r+b") as file:
@@ -101,7 +101,7 @@ def test_damage_says_what_to_do(path: Path) -> None:
     assert "cortex restore" in found.value.hint
 
 
-def test_a_copy_goes_over_an_open_file_in_one_step(path: Path, database: Database, tmp_path: Path) -> None:
+def test_copy_replaces_an_open_database_atomically(path: Path, database: Database, tmp_path: Path) -> None:
     with opened(tmp_path / "other.db") as other:
         asyncio.run(other.write(insert("restored")))
         asyncio.run(database.write(insert("replaced")))

@@ -1,4 +1,4 @@
-"""Clocks that jump: the ledger's time never runs back, and what was just stored is found."""
+"""Clock jumps: ledger time never decreases, and new facts are found immediately."""
 
 import asyncio
 from dataclasses import replace
@@ -43,7 +43,7 @@ def _found(app: App, query: str, context: Context) -> list[str]:
 
 
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
-def test_what_is_stored_after_a_jump_is_found_at_once(path: Path, jump: timedelta) -> None:
+def test_fact_stored_after_a_clock_jump_is_found_immediately(path: Path, jump: timedelta) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="the invoice of noon"), context=_at(app, NOON)))
         later = _at(app, NOON, jump)
@@ -79,7 +79,7 @@ def test_every_change_after_a_jump_keeps_the_ledgers_time_in_order(path: Path, j
 
 
 @pytest.mark.parametrize("jump", BACK.values(), ids=BACK.keys())
-def test_what_was_stored_before_a_small_step_back_is_still_found(path: Path, jump: timedelta) -> None:
+def test_facts_are_still_found_after_a_small_step_back(path: Path, jump: timedelta) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="the invoice of noon"), context=_at(app, NOON)))
 
@@ -89,7 +89,7 @@ def test_what_was_stored_before_a_small_step_back_is_still_found(path: Path, jum
 
 
 @pytest.mark.parametrize("jump", JUMPS.values(), ids=JUMPS.keys())
-def test_a_newer_value_of_a_key_replaces_the_older_one_whatever_the_clock_says(path: Path, jump: timedelta) -> None:
+def test_newer_value_replaces_older_regardless_of_the_clock(path: Path, jump: timedelta) -> None:
     with memory(path) as app:
         later = _at(app, NOON, jump)
         asyncio.run(app.call(StoreFact(content="invoices on the 3rd", key="invoices"), context=_at(app, NOON)))
@@ -99,7 +99,7 @@ def test_a_newer_value_of_a_key_replaces_the_older_one_whatever_the_clock_says(p
         assert ["invoices on the 4th"] == _found(app, "invoices", later)
 
 
-def test_many_changes_within_one_microsecond_have_their_own_revision_each(path: Path) -> None:
+def test_changes_in_one_microsecond_get_distinct_revisions(path: Path) -> None:
     with memory(path) as app:
         still = _at(app, NOON)
 
@@ -118,7 +118,7 @@ def test_many_changes_within_one_microsecond_have_their_own_revision_each(path: 
     assert verified(path).ok
 
 
-def test_changes_of_one_commit_follow_each_other_in_the_ledger_whatever_is_refused_between_them(path: Path) -> None:
+def test_refused_changes_leave_no_ledger_gap_within_a_commit(path: Path) -> None:
     with memory(path) as app:
         still, gate = _at(app, NOON), Gate()
         first = asyncio.run(app.call(StoreFact(content="first"), context=still))

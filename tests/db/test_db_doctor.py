@@ -1,4 +1,4 @@
-"""What the doctor says of files that are locked, read-only, or have lost their key."""
+"""Doctor checks of databases that are locked, read-only or missing their key."""
 
 import asyncio
 import os
@@ -41,7 +41,7 @@ def _check(path: Path, name: str, **options: int) -> Check:
         return next(check for check in asyncio.run(app.call(Diagnose())).checks if check.name == name)
 
 
-def test_a_locked_file_is_no_reason_to_make_its_index_anew(path: Path) -> None:
+def test_locked_database_does_not_suggest_reindex(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="a fact")))
     other = apsw.Connection(str(path))
@@ -55,7 +55,7 @@ def test_a_locked_file_is_no_reason_to_make_its_index_anew(path: Path) -> None:
     assert "reindex" not in found.hint
 
 
-def test_an_index_that_does_not_hold_what_the_facts_say_is_to_be_made_anew(path: Path) -> None:
+def test_index_that_differs_from_facts_suggests_reindex(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="a fact")))
         asyncio.run(app.context.database.write(lambda tx: tx.execute("UPDATE revision SET content = 'b'").fetchall()))
@@ -66,7 +66,7 @@ def test_an_index_that_does_not_hold_what_the_facts_say_is_to_be_made_anew(path:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
-def test_a_read_only_file_is_looked_at_as_far_as_that_goes(shared_folder: Path) -> None:
+def test_read_only_database_is_checked_as_far_as_possible(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="a fact")))
@@ -83,7 +83,7 @@ def test_a_read_only_file_is_looked_at_as_far_as_that_goes(shared_folder: Path) 
     assert "structure|True|every page is sound" in lines
 
 
-def test_a_ledger_that_was_continued_without_its_key_is_told(path: Path) -> None:
+def test_ledger_continued_without_its_key_is_reported(path: Path) -> None:
     for number in range(3):
         with memory(path) as app:
             asyncio.run(app.call(StoreFact(content=f"fact {number}")))
@@ -99,7 +99,7 @@ def test_a_ledger_that_was_continued_without_its_key_is_told(path: Path) -> None
     assert (3, True, told) == (origins, found.ok, found.found)
 
 
-def test_one_origin_is_nothing_to_tell_of(path: Path) -> None:
+def test_single_origin_is_reported_as_normal(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="a fact")))
 

@@ -1,4 +1,4 @@
-"""Disks that fill up and fail: what was acknowledged stays, what was refused is nowhere, and the ledger holds."""
+"""Full and failing disks: acknowledged writes persist, failed writes do not, and the ledger verifies."""
 
 import asyncio
 import os
@@ -88,7 +88,7 @@ async def _round(app: App, number: int, told: _Told) -> None:
 @pytest.mark.parametrize("times", [1, 2, 3, FOR_GOOD], ids=["once", "twice", "thrice", "for-good"])
 @pytest.mark.parametrize("error", [apsw.FullError, apsw.IOError], ids=["full", "io"])
 @pytest.mark.parametrize("operation", ["write", "sync"])
-def test_no_failure_of_the_disk_loses_what_was_acknowledged_or_keeps_what_was_refused(
+def test_disk_failure_keeps_exactly_the_acknowledged_writes(
     path: Path,
     disk: Disk,
     monkeypatch: pytest.MonkeyPatch,
@@ -134,7 +134,7 @@ def _small_cache(app: App) -> Iterator[None]:
     "every", mark_cases([(16,), (4,)], lambda every: every == 16), ids=["some-places", "more-places"]
 )
 @pytest.mark.parametrize("error", [apsw.FullError, apsw.IOError], ids=["full", "io"])
-def test_a_disk_that_fails_in_the_middle_of_a_transaction_fails_the_whole_batch_at_most(
+def test_disk_failure_mid_transaction_fails_at_most_one_batch(
     path: Path, disk: Disk, monkeypatch: pytest.MonkeyPatch, error: Failure, every: int
 ) -> None:
     monkeypatch.setattr(writer, "BATCH_WORK_MS", 60_000)
@@ -157,7 +157,7 @@ def test_a_disk_that_fails_in_the_middle_of_a_transaction_fails_the_whole_batch_
     assert len(told.refused) > 0
 
 
-def test_a_failed_commit_that_cannot_be_looked_up_is_called_unknown(path: Path, disk: Disk) -> None:
+def test_uncheckable_failed_commit_is_reported_as_unknown(path: Path, disk: Disk) -> None:
     with memory(path, vfs=disk.name) as app:
         asyncio.run(app.call(StoreFact(content="before")))
         disk.fail("sync", 1, apsw.IOError, times=FOR_GOOD)
@@ -197,9 +197,7 @@ with memory(Path(sys.argv[2]), vfs="faulty") as app:
 
 
 @pytest.mark.parametrize(("operation", "number"), [("sync", 1), ("sync", 2), ("write", 2), ("write", 5), ("write", 9)])
-def test_a_crash_right_after_a_failed_commit_does_not_bring_the_refused_write_back(
-    path: Path, operation: str, number: int
-) -> None:
+def test_crash_after_a_failed_commit_does_not_revive_the_write(path: Path, operation: str, number: int) -> None:
     with child(CRASHES, Path(__file__).parent, path, operation, number) as process:
         answer = said(process)
         process.wait()
@@ -210,7 +208,7 @@ def test_a_crash_right_after_a_failed_commit_does_not_bring_the_refused_write_ba
     assert verified(path).ok
 
 
-def test_a_full_file_refuses_what_does_not_fit_and_takes_what_does(path: Path) -> None:
+def test_full_database_refuses_only_writes_that_do_not_fit(path: Path) -> None:
     with memory(path) as app:
         database = app.context.database
         pages = asyncio.run(database.write(lambda tx: tx.execute("PRAGMA page_count").fetchall()))[0][0]
@@ -260,7 +258,7 @@ with memory(Path(sys.argv[2])) as app:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
-def test_a_limit_of_the_system_on_the_files_size_is_survived(path: Path) -> None:
+def test_os_file_size_limit_is_handled(path: Path) -> None:
     with child(LIMITED, Path(__file__).parent, path) as process:
         lines = process.communicate(timeout=60)[0].splitlines()
 
@@ -285,7 +283,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", str(folder)], check=True)
 
 
-def test_a_disk_that_is_really_full_refuses_and_goes_on_when_there_is_space_again(small_disk: Path) -> None:
+def test_writes_resume_after_a_full_disk_is_freed(small_disk: Path) -> None:
     path, ballast = small_disk / "memory.db", small_disk / "ballast"
     ballast.write_bytes(bytes(200_000))
     stored = []
@@ -306,7 +304,7 @@ def test_a_disk_that_is_really_full_refuses_and_goes_on_when_there_is_space_agai
     assert verified(path).ok
 
 
-def test_a_file_that_is_opened_on_a_full_disk_says_that_it_is_full(small_disk: Path) -> None:
+def test_opening_on_a_full_disk_reports_no_space(small_disk: Path) -> None:
     path, ballast = small_disk / "memory.db", small_disk / "ballast"
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="one")))
@@ -324,7 +322,7 @@ def test_a_file_that_is_opened_on_a_full_disk_says_that_it_is_full(small_disk: P
     assert ["one"] == contents(path)
 
 
-def test_a_read_that_meets_a_failing_disk_is_told_so_and_others_go_on(path: Path, disk: Disk) -> None:
+def test_disk_failure_fails_only_the_affected_read(path: Path, disk: Disk) -> None:
     with opened(path, vfs=disk.name) as database:
         asyncio.run(database.write(insert("one")))
         disk.fail("write", 1, apsw.IOError, times=FOR_GOOD)

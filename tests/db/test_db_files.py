@@ -76,7 +76,7 @@ asyncio.run(run())
 
 
 @posix
-def test_the_file_and_what_sqlite_puts_beside_it_are_the_owners_alone(database: Database) -> None:
+def test_database_and_sidecar_files_are_private(database: Database) -> None:
     before = os.umask(0)
     try:
         asyncio.run(database.write(insert("billing")))
@@ -88,7 +88,7 @@ def test_the_file_and_what_sqlite_puts_beside_it_are_the_owners_alone(database: 
     assert {0o600} == {stat.S_IMODE(file.stat().st_mode) for file in beside}
 
 
-def test_folders_on_the_way_are_made(tmp_path: Path) -> None:
+def test_parent_folders_are_created(tmp_path: Path) -> None:
     with opened(tmp_path / "new" / "folder" / "memory.db") as database:
         assert [] == asyncio.run(database.read(names))
 
@@ -148,7 +148,7 @@ def test_a_path_below_a_file_is_refused(path: Path) -> None:
         Database.open(path / "memory.db")
 
 
-def test_a_missing_file_is_not_made_where_that_was_not_wanted(path: Path) -> None:
+def test_missing_database_is_not_created_unless_requested(path: Path) -> None:
     with pytest.raises(Unavailable, match="there is no file") as refused:
         Database.open(path, create=False)
 
@@ -164,7 +164,7 @@ def test_an_empty_file_becomes_a_database(path: Path) -> None:
 
 
 @posix
-def test_a_read_only_file_can_be_read_and_writing_says_why_not(shared_folder: Path) -> None:
+def test_read_only_database_allows_reads_and_explains_failed_writes(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
     with opened(path) as database:
         asyncio.run(database.write(insert("billing")))
@@ -180,7 +180,7 @@ def test_a_read_only_file_can_be_read_and_writing_says_why_not(shared_folder: Pa
 
 @posix
 @pytest.mark.skipif(os.name == "posix" and os.geteuid() != 0, reason="needs a second user")
-def test_a_user_who_may_only_read_sees_what_a_writer_has_not_moved_into_the_file_yet(shared_folder: Path) -> None:
+def test_read_only_user_sees_commits_still_in_the_wal(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
     with opened(path) as database:
         asyncio.run(database.write(insert("billing")))
@@ -195,7 +195,7 @@ def test_a_user_who_may_only_read_sees_what_a_writer_has_not_moved_into_the_file
 
 @posix
 @pytest.mark.skipif(os.name == "posix" and os.geteuid() != 0, reason="needs a second user")
-def test_a_folder_that_cannot_be_written_is_told(shared_folder: Path) -> None:
+def test_unwritable_folder_is_reported(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
 
     with child(WITHOUT_PRIVILEGES, path) as process:
@@ -222,7 +222,7 @@ def _everything(tx: Tx) -> int:
 
 
 @pytest.mark.parametrize("junk", mark_cases([(b"\xa5",), (b"\x00",)], lambda junk: junk == b"\xa5"))
-def test_a_damaged_page_is_told_as_corrupt_wherever_it_is(path: Path, junk: bytes) -> None:
+def test_any_damaged_page_is_reported_as_corrupt(path: Path, junk: bytes) -> None:
     pages = _filled(path)
     sound = path.read_bytes()
     damaged = path.with_name("damaged.db")
@@ -259,7 +259,7 @@ async def _ask(database: Database) -> list[str]:
     )
 
 
-def test_a_damaged_header_is_told(path: Path) -> None:
+def test_damaged_header_is_reported(path: Path) -> None:
     _filled(path)
     with path.open("r+b") as file:
         file.write(b"\xa5" * PAGE_BYTES)
@@ -268,7 +268,7 @@ def test_a_damaged_header_is_told(path: Path) -> None:
         Database.open(path)
 
 
-def test_a_file_that_was_cut_off_is_told(path: Path) -> None:
+def test_truncated_database_is_reported(path: Path) -> None:
     pages = _filled(path)
     os.truncate(path, pages // 2 * PAGE_BYTES)
 
@@ -277,7 +277,7 @@ def test_a_file_that_was_cut_off_is_told(path: Path) -> None:
     assert {"corrupt"} >= set(found[:2])
 
 
-def test_text_that_is_not_utf8_is_told_as_damage(database: Database) -> None:
+def test_invalid_utf8_is_reported_as_corrupt(database: Database) -> None:
     async def run() -> list[str]:
         return kinds(
             await outcomes(
@@ -289,7 +289,7 @@ def test_text_that_is_not_utf8_is_told_as_damage(database: Database) -> None:
     assert ["corrupt", "corrupt"] == asyncio.run(run())
 
 
-def test_a_file_whose_log_ends_in_a_torn_commit_opens_at_the_commit_before(path: Path) -> None:
+def test_torn_wal_commit_falls_back_to_the_previous_commit(path: Path) -> None:
     torn = path.with_name("torn.db")
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="the first")))
@@ -303,7 +303,7 @@ def test_a_file_whose_log_ends_in_a_torn_commit_opens_at_the_commit_before(path:
     assert ["the first"] == contents(torn)
 
 
-def test_an_index_that_lost_its_rows_is_found_by_the_structures_check(path: Path) -> None:
+def test_integrity_check_finds_missing_index_rows(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="indexed", key="k")))
     connection = apsw.Connection(str(path))
@@ -316,7 +316,7 @@ def test_an_index_that_lost_its_rows_is_found_by_the_structures_check(path: Path
     assert "corrupt" == _answers(path)[0]
 
 
-def test_what_is_stored_is_found_by_a_second_opening(path: Path) -> None:
+def test_stored_facts_are_found_after_reopening(path: Path) -> None:
     with memory(path) as app:
         stored = asyncio.run(app.call(StoreFact(content="Invoices are sent on the 3rd")))
 
@@ -345,7 +345,7 @@ while line := sys.stdin.readline():
 
 
 @pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="needs a second user")
-def test_a_user_who_cannot_write_to_the_folder_follows_a_writer_that_comes_and_goes(shared_folder: Path) -> None:
+def test_read_only_user_sees_changes_of_an_intermittent_writer(shared_folder: Path) -> None:
     path = shared_folder / "memory.db"
 
     def write(name: str) -> None:

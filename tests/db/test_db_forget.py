@@ -1,4 +1,4 @@
-"""What is forgotten is gone from the raw files: the file, its log, its shared memory."""
+"""Forgotten facts leave no trace in the database, WAL or shared-memory file."""
 
 import asyncio
 import random
@@ -42,7 +42,7 @@ def _store(app: App, *facts: NewFact) -> list[str]:
 
 
 @pytest.mark.parametrize("size", [1, 40, 5_000, 15_000])
-def test_text_key_tags_source_and_meta_of_a_forgotten_fact_are_gone_at_every_length(path: Path, size: int) -> None:
+def test_all_text_fields_are_erased_at_every_length(path: Path, size: int) -> None:
     secrets = [f"{SECRET}{part}" for part in ("text", "key", "tag", "source", "meta")]
     text, key, tag, source, meta = secrets
     content = " ".join(f"{text}{n}" for n in range(size)) if size > 1 else text
@@ -65,7 +65,7 @@ def test_text_key_tags_source_and_meta_of_a_forgotten_fact_are_gone_at_every_len
     assert verified(path).ok
 
 
-def test_no_word_of_long_forgotten_facts_stays_among_those_that_lead_to_the_indexs_pages(path: Path) -> None:
+def test_long_facts_leave_no_words_in_index_page_separators(path: Path) -> None:
     chance = random.Random(1)
     with memory(path) as app:
         gone = []
@@ -113,7 +113,7 @@ def test_many_forgotten_facts_are_gone_and_the_others_are_not(path: Path) -> Non
     assert verified(path).ok
 
 
-def test_facts_that_are_forgotten_at_the_same_time_are_all_gone(path: Path) -> None:
+def test_concurrently_forgotten_facts_are_all_erased(path: Path) -> None:
     with memory(path) as app:
         ids = _store(app, *(NewFact(content=f"{SECRET}{n:03d}end " * 40) for n in range(20)))
 
@@ -128,7 +128,7 @@ def test_facts_that_are_forgotten_at_the_same_time_are_all_gone(path: Path) -> N
     assert verified(path).ok
 
 
-def test_a_reader_of_another_process_holds_scrubbing_up_and_the_doctor_finishes_it(path: Path) -> None:
+def test_doctor_finishes_scrubbing_blocked_by_a_reader(path: Path) -> None:
     with memory(path) as app:
         (fact_id,) = _store(app, NewFact(content=f"{SECRET} " * 500))
         with child(READS, path) as process:
@@ -148,7 +148,7 @@ def test_a_reader_of_another_process_holds_scrubbing_up_and_the_doctor_finishes_
     assert verified(path).ok
 
 
-def test_a_text_that_another_fact_still_has_is_no_residue(path: Path) -> None:
+def test_text_shared_with_another_fact_is_not_residue(path: Path) -> None:
     with memory(path) as app:
         first, second = _store(
             app, NewFact(content=f"{SECRET} shared", key="a"), NewFact(content=f"{SECRET} shared", key="b")
@@ -173,7 +173,7 @@ def test_a_duplicate_of_a_forgotten_fact_is_a_new_fact(path: Path) -> None:
     assert fact_id != again.id
 
 
-def test_a_refused_write_leaves_no_text_behind_once_the_log_is_emptied(path: Path) -> None:
+def test_refused_write_leaves_no_text_after_the_wal_is_emptied(path: Path) -> None:
     with memory(path) as app:
         database = app.context.database
 
@@ -197,7 +197,7 @@ def _leave_in_an_unused_page(path: Path, text: str) -> None:
     connection.close()
 
 
-def test_a_text_that_is_left_in_an_unused_page_is_told_until_the_doctor_wrote_the_file_anew(path: Path) -> None:
+def test_residue_in_a_free_page_is_reported_until_doctor_rebuilds(path: Path) -> None:
     with memory(path) as app:
         first, second = _store(app, NewFact(content=SECRET), NewFact(content="an unremarkable text"))
         _leave_in_an_unused_page(path, SECRET)
@@ -231,7 +231,7 @@ def test_a_text_that_is_left_in_an_unused_page_is_told_until_the_doctor_wrote_th
     ],
     ids=["source", "key", "meta", "tags", "thread", "type", "project"],
 )
-def test_a_text_that_stands_elsewhere_in_another_fact_is_no_residue(path: Path, other: NewFact) -> None:
+def test_text_contained_in_another_fact_is_not_residue(path: Path, other: NewFact) -> None:
     with memory(path) as app:
         (fact_id, _) = _store(app, NewFact(content=SECRET), other)
 
@@ -259,7 +259,7 @@ def test_the_doctor_finishes_any_number_of_forgotten_facts(path: Path) -> None:
         assert (1_500, 0) == (before, asyncio.run(app.call(ReadStatus())).unscrubbed)
 
 
-def test_no_forgotten_word_parts_the_pages_of_the_index(path: Path) -> None:
+def test_forgotten_word_is_not_left_as_an_index_page_separator(path: Path) -> None:
     chance = random.Random(2)
 
     def word(start: str) -> str:

@@ -1,4 +1,4 @@
-"""The signing key beside the file: made once, kept apart, and told when it is wrong."""
+"""The signing key next to the database: creation, storage and error reports."""
 
 import asyncio
 import os
@@ -47,7 +47,7 @@ def _logs(path: Path) -> list[chain.LogState]:
         return asyncio.run(app.context.database.read(chain.logs))
 
 
-def test_the_key_is_made_with_the_first_change_for_its_owner_only(path: Path) -> None:
+def test_first_write_creates_a_private_key_file(path: Path) -> None:
     key = path.with_name("memory.db.key")
     with memory(path) as app:
         before = key.exists()
@@ -58,7 +58,7 @@ def test_the_key_is_made_with_the_first_change_for_its_owner_only(path: Path) ->
     assert {path, key} == set(path.parent.iterdir())
 
 
-def test_processes_that_make_one_key_at_the_same_time_use_one(tmp_path: Path) -> None:
+def test_concurrent_key_creation_yields_one_key(tmp_path: Path) -> None:
     rounds = 20
     answers = []
     with child(MAKES_THE_KEY) as one, child(MAKES_THE_KEY) as two:
@@ -73,7 +73,7 @@ def test_processes_that_make_one_key_at_the_same_time_use_one(tmp_path: Path) ->
     assert {f"{number}.key" for number in range(rounds)} == {file.name for file in tmp_path.iterdir()}
 
 
-def test_a_copy_without_its_key_goes_on_under_a_new_origin_that_names_the_old_one(path: Path) -> None:
+def test_copy_without_its_key_starts_a_linked_origin(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="before the copy")))
     folder = path.parent / "elsewhere"
@@ -103,7 +103,7 @@ def test_a_copy_without_its_key_goes_on_under_a_new_origin_that_names_the_old_on
     assert verified(path).ok
 
 
-def test_a_copy_with_its_key_goes_on_as_it_was(path: Path) -> None:
+def test_copy_with_its_key_keeps_its_origin(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="one")))
     copy = path.with_name("copy.db")
@@ -141,7 +141,7 @@ def test_a_lost_key_begins_a_new_origin_and_everything_still_verifies(path: Path
     ],
     ids=["empty", "text", "no-seed", "short", "other-version", "binary", "long"],
 )
-def test_a_damaged_key_is_told_nothing_is_stored_and_the_file_stays(path: Path, content: bytes) -> None:
+def test_damaged_key_blocks_writes_and_is_left_unchanged(path: Path, content: bytes) -> None:
     key = path.with_name("memory.db.key")
     key.write_bytes(content)
 
@@ -172,7 +172,7 @@ def test_a_key_that_is_put_back_is_used_again(path: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="needs a second user")
-def test_a_key_that_may_not_be_read_is_told(shared_folder: Path) -> None:
+def test_unreadable_key_is_reported(shared_folder: Path) -> None:
     key = shared_folder / "node.key"
     NodeKey(key).vkey("cortex/transactions/a/b")
 
@@ -183,7 +183,7 @@ def test_a_key_that_may_not_be_read_is_told(shared_folder: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() != 0, reason="needs a second user")
-def test_a_key_that_may_not_be_made_is_told(shared_folder: Path) -> None:
+def test_failure_to_create_the_key_is_reported(shared_folder: Path) -> None:
     with child(READS_THE_KEY, shared_folder / "node.key") as process:
         answer = said(process)
 
@@ -192,12 +192,12 @@ def test_a_key_that_may_not_be_made_is_told(shared_folder: Path) -> None:
     assert [] == list(shared_folder.iterdir())
 
 
-def test_a_folder_in_the_keys_place_is_told(tmp_path: Path) -> None:
+def test_folder_at_the_key_path_is_reported(tmp_path: Path) -> None:
     with pytest.raises(Unavailable, match="cannot be read"):
         NodeKey(tmp_path).vkey("cortex/transactions/a/b")
 
 
-def test_a_key_with_blank_lines_round_it_is_read(tmp_path: Path) -> None:
+def test_blank_lines_around_the_key_are_ignored(tmp_path: Path) -> None:
     made = NodeKey(tmp_path / "key").vkey("cortex/transactions/a/b")
     content = (tmp_path / "key").read_text()
     (tmp_path / "key").write_text(f"\n{content}\n\n")
@@ -205,7 +205,7 @@ def test_a_key_with_blank_lines_round_it_is_read(tmp_path: Path) -> None:
     assert made == NodeKey(tmp_path / "key").vkey("cortex/transactions/a/b")
 
 
-def test_only_the_prefix_makes_a_key(tmp_path: Path) -> None:
+def test_key_without_the_prefix_is_refused(tmp_path: Path) -> None:
     NodeKey(tmp_path / "key").vkey("cortex/transactions/a/b")
     (tmp_path / "key").write_text((tmp_path / "key").read_text().removeprefix("cortex-node-key/v1 "))
 
@@ -213,7 +213,7 @@ def test_only_the_prefix_makes_a_key(tmp_path: Path) -> None:
         NodeKey(tmp_path / "key").vkey("cortex/transactions/a/b")
 
 
-def test_a_verification_that_needs_a_damaged_key_could_not_be_done(path: Path) -> None:
+def test_verification_with_a_damaged_key_is_unavailable(path: Path) -> None:
     with memory(path) as app:
         asyncio.run(app.call(StoreFact(content="a fact")))
     Path(f"{path}.key").write_text("not a key")

@@ -1,4 +1,4 @@
-"""SQLite's locks on the file outlast what Cortex does with it."""
+"""Cortex's own file access never releases SQLite's locks."""
 
 import subprocess
 import sys
@@ -11,7 +11,7 @@ TAKE_LOCK = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'r+b'), fcntl.LOCK
 
 
 @pytest.mark.skipif(sys.platform == "win32", reason="only POSIX drops a process's locks when any descriptor is closed")
-def test_other_processes_still_see_that_the_file_is_in_use_after_forgetting(memory):
+def test_forgetting_does_not_release_sqlite_locks(memory):
     memory.call(ForgetFact(id=memory.store("A fact that is searched for in the raw file").id))
 
     other = subprocess.run([sys.executable, "-I", "-c", TAKE_LOCK, memory.path], capture_output=True, check=False)

@@ -1,4 +1,4 @@
-"""Bringing a file to another schema: with a copy kept, once, and never backwards."""
+"""Schema migrations: backed up first, run once, and never backwards."""
 
 import asyncio
 from dataclasses import replace
@@ -56,7 +56,7 @@ def _filled(path: Path) -> None:
         asyncio.run(database.write(insert("billing")))
 
 
-def test_an_older_file_is_migrated_and_a_copy_of_it_is_kept_beside(path: Path) -> None:
+def test_older_database_is_backed_up_and_migrated(path: Path) -> None:
     _filled(path)
 
     with opened(path, migrations=(*SHIPPED, NEXT)) as database:
@@ -119,7 +119,7 @@ def test_a_changed_migration_is_refused(path: Path) -> None:
         Database.open(path, migrations=(changed, *SHIPPED[1:]))
 
 
-def test_a_process_that_has_the_file_open_while_its_schema_changes_writes_no_more(path: Path) -> None:
+def test_running_process_stops_writing_after_a_schema_change(path: Path) -> None:
     with child(USES_THE_FILE, path) as process:
         before = said(process), said(process)
         Database.open(path, migrations=(*SHIPPED, NEXT)).close()
@@ -134,7 +134,7 @@ def test_a_process_that_has_the_file_open_while_its_schema_changes_writes_no_mor
     assert 0 == process.returncode
 
 
-def test_every_write_that_waits_while_the_schema_changes_is_answered(database: Database) -> None:
+def test_queued_writes_fail_after_a_schema_change(database: Database) -> None:
     Database.open(database.path, migrations=(*SHIPPED, NEXT)).close()
 
     async def run() -> list[str]:
@@ -143,7 +143,7 @@ def test_every_write_that_waits_while_the_schema_changes_is_answered(database: D
     assert ["unavailable"] * 20 == asyncio.run(run())
 
 
-def test_processes_that_migrate_one_file_at_the_same_time_do_it_once(path: Path) -> None:
+def test_concurrent_processes_migrate_once(path: Path) -> None:
     code = (
         USES_THE_FILE.replace("from pathlib", "from cortex.db import migrate\nfrom pathlib")
         .replace(
@@ -172,7 +172,7 @@ def test_processes_that_migrate_one_file_at_the_same_time_do_it_once(path: Path)
     assert {path, path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")} == set(path.parent.iterdir())
 
 
-def test_a_copy_that_is_used_as_a_file_gets_a_write_ahead_log(path: Path) -> None:
+def test_backup_opened_as_a_database_switches_to_wal(path: Path) -> None:
     Database.open(path).close()
     plain = apsw.Connection(str(path))
     plain.execute("PRAGMA journal_mode = DELETE").fetchall()
@@ -184,7 +184,7 @@ def test_a_copy_that_is_used_as_a_file_gets_a_write_ahead_log(path: Path) -> Non
     assert "wal" == mode
 
 
-def test_a_copy_of_an_earlier_time_is_never_replaced(path: Path) -> None:
+def test_earlier_backup_is_never_overwritten(path: Path) -> None:
     _filled(path)
     first = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")
     first.write_text("the only copy of something")
@@ -197,7 +197,7 @@ def test_a_copy_of_an_earlier_time_is_never_replaced(path: Path) -> None:
     assert len(SHIPPED) == _version(kept)
 
 
-def test_there_is_an_end_to_the_copies(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_backups_is_limited(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(db_database, "SCHEMA_COPIES_MAX", 2)
     _filled(path)
     first = path.with_name(f"memory.db.schema-{len(SHIPPED)}.bak")

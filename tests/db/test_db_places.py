@@ -1,4 +1,4 @@
-"""Places that cannot be reached, written, or linked in: told as what they are, and nothing left behind."""
+"""Inaccessible, unwritable or badly linked paths give clear errors and leave no files behind."""
 
 import os
 from pathlib import Path
@@ -48,7 +48,7 @@ for act in (
 
 @posix
 @pytest.mark.skipif(os.name == "posix" and os.geteuid() != 0, reason="needs a second user")
-def test_what_lies_in_a_closed_folder_is_unavailable(shared_folder: Path) -> None:
+def test_inaccessible_folder_is_unavailable(shared_folder: Path) -> None:
     closed, blind = shared_folder / "closed", shared_folder / "blind"
     closed.mkdir(mode=0o700)
     blind.mkdir()
@@ -66,7 +66,7 @@ def test_what_lies_in_a_closed_folder_is_unavailable(shared_folder: Path) -> Non
 
 
 @posix
-def test_a_link_that_leads_nowhere_is_told(tmp_path: Path) -> None:
+def test_dangling_symlink_is_reported(tmp_path: Path) -> None:
     link = tmp_path / "memory.db"
     link.symlink_to(tmp_path / "gone" / "memory.db")
 
@@ -76,7 +76,7 @@ def test_a_link_that_leads_nowhere_is_told(tmp_path: Path) -> None:
 
 
 @posix
-def test_links_in_a_circle_are_told(tmp_path: Path) -> None:
+def test_symlink_loop_is_reported(tmp_path: Path) -> None:
     link = tmp_path / "memory.db"
     link.symlink_to(link)
 
@@ -95,7 +95,7 @@ def no_hard_links(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("no_hard_links")
-def test_a_file_takes_its_name_where_there_are_no_hard_links(tmp_path: Path) -> None:
+def test_file_is_created_without_hard_link_support(tmp_path: Path) -> None:
     files.write_whole(tmp_path / "file", b"content")
 
     assert [tmp_path / "file"] == list(tmp_path.iterdir())
@@ -104,7 +104,7 @@ def test_a_file_takes_its_name_where_there_are_no_hard_links(tmp_path: Path) -> 
 
 
 @pytest.mark.usefixtures("no_hard_links")
-def test_without_hard_links_too_nothing_is_written_over(tmp_path: Path) -> None:
+def test_nothing_is_overwritten_without_hard_link_support(tmp_path: Path) -> None:
     target = tmp_path / "file"
 
     def write_while_somebody_is_faster() -> None:
@@ -131,6 +131,6 @@ def test_a_file_whose_writing_fails_leaves_nothing_behind(tmp_path: Path) -> Non
     assert [] == list(tmp_path.iterdir())
 
 
-def test_a_path_with_a_nul_is_told(tmp_path: Path) -> None:
+def test_path_with_a_nul_byte_is_reported(tmp_path: Path) -> None:
     with pytest.raises(Exception, match="is not a path"), opened(tmp_path / "a\0b"):
         pass

@@ -1,4 +1,4 @@
-"""Readers: one snapshot each, up to date, read-only, bounded, and stopped when nobody waits."""
+"""Readers: one current snapshot each, read-only, limited in number, and cancellable."""
 
 import asyncio
 from pathlib import Path
@@ -15,7 +15,7 @@ from cortex.errors import Unavailable
 ENDLESS = "WITH RECURSIVE n (x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM n) SELECT count(*) FROM n"
 
 
-def test_a_read_sees_one_snapshot_whatever_is_written_meanwhile(database: Database) -> None:
+def test_read_sees_one_snapshot_during_writes(database: Database) -> None:
     gate = Gate()
 
     def twice(tx: Tx) -> tuple[list[str], list[str]]:
@@ -35,7 +35,7 @@ def test_a_read_sees_one_snapshot_whatever_is_written_meanwhile(database: Databa
     assert [(["before"], ["before"]), ["before", "meanwhile"]] == asyncio.run(run())
 
 
-def test_a_read_sees_what_was_acknowledged_before_it(database: Database) -> None:
+def test_read_sees_all_acknowledged_writes(database: Database) -> None:
     async def run() -> list[int]:
         counts = []
         for number in range(50):
@@ -46,7 +46,7 @@ def test_a_read_sees_what_was_acknowledged_before_it(database: Database) -> None
     assert list(range(1, 51)) == asyncio.run(run())
 
 
-def test_a_read_sees_what_another_process_committed_at_once(database: Database) -> None:
+def test_read_sees_commits_of_other_processes_immediately(database: Database) -> None:
     # A connection of its own is as foreign to the readers as another process is.
     other = apsw.Connection(str(database.path))
 
@@ -100,7 +100,7 @@ def test_a_cancelled_read_is_stopped_so_that_the_next_can_run(path: Path) -> Non
     assert ["CancelledError", "[]"] == found
 
 
-def test_a_read_that_was_interrupted_within_another_leaves_its_connection_usable(path: Path) -> None:
+def test_interrupted_nested_read_leaves_the_connection_usable(path: Path) -> None:
     gate = Gate()
 
     def nested(tx: Tx) -> None:
@@ -140,7 +140,7 @@ def test_a_read_that_was_cancelled_while_it_waited_never_runs(path: Path) -> Non
     assert [] == ran
 
 
-def test_more_reads_than_may_wait_are_refused_at_once(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reads_beyond_the_queue_limit_are_refused(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "READ_QUEUE_MAX", 2)
     gate = Gate()
 
@@ -158,7 +158,7 @@ def test_more_reads_than_may_wait_are_refused_at_once(path: Path, monkeypatch: p
 
 
 @pytest.mark.parametrize("error", [ValueError("odd"), KeyError(1), MemoryError()])
-def test_whatever_a_read_raises_reaches_its_caller(path: Path, error: Exception) -> None:
+def test_read_exceptions_reach_the_caller(path: Path, error: Exception) -> None:
     def broken(tx: Tx) -> None:
         for _ in tx.execute("SELECT 1 UNION ALL SELECT 2"):
             raise error
@@ -170,7 +170,7 @@ def test_whatever_a_read_raises_reaches_its_caller(path: Path, error: Exception)
         assert [type(error).__name__] * 2 + ["list"] == asyncio.run(run(database))
 
 
-def test_reads_run_beside_each_other_and_beside_a_write(path: Path) -> None:
+def test_reads_run_concurrently_with_reads_and_writes(path: Path) -> None:
     gates = [Gate() for _ in range(3)]
 
     async def run(database: Database) -> list[str]:
@@ -186,7 +186,7 @@ def test_reads_run_beside_each_other_and_beside_a_write(path: Path) -> None:
         assert ["gate"] * 3 == asyncio.run(run(database))
 
 
-def test_closing_waits_for_reads_under_way(path: Path) -> None:
+def test_close_waits_for_running_reads(path: Path) -> None:
     database = Database.open(path)
     gate = Gate()
 

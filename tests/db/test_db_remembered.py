@@ -1,4 +1,4 @@
-"""What is remembered of a ledger outside its file: damaged, out of form, or in a place that cannot be written."""
+"""Saved verification state that is damaged, malformed or in an unwritable folder."""
 
 from pathlib import Path
 from typing import Any
@@ -26,7 +26,7 @@ def _written(home: Path, database: Path, **changes: Any) -> None:
     _placed(home, database, msgspec.json.encode({"path": str(database), "logs": [GOOD | changes]}))
 
 
-def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
+def test_saved_state_round_trips(tmp_path: Path) -> None:
     log = msgspec.convert(GOOD, verified_state.VerifiedLog)
 
     assert verified_state.save(tmp_path / "home", tmp_path / "a.db", [log]) is None
@@ -37,7 +37,7 @@ def test_what_is_saved_is_loaded(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "content", [b"", b"{", b"\xff" * 10, b"[]", b"{}"], ids=["empty", "cut", "binary", "list", "object"]
 )
-def test_a_damaged_memory_is_unavailable_and_the_hint_says_to_move_it_away(tmp_path: Path, content: bytes) -> None:
+def test_damaged_state_error_suggests_moving_the_file(tmp_path: Path, content: bytes) -> None:
     _placed(tmp_path / "home", tmp_path / "a.db", content)
 
     with pytest.raises(Unavailable, match="cannot be read as the memory") as refused:
@@ -54,14 +54,14 @@ def test_a_damaged_memory_is_unavailable_and_the_hint_says_to_move_it_away(tmp_p
     ],
     ids=str,
 )  # fmt: skip
-def test_a_memory_out_of_form_is_refused_when_it_is_loaded(tmp_path: Path, changes: dict[str, Any]) -> None:
+def test_malformed_state_is_refused_on_load(tmp_path: Path, changes: dict[str, Any]) -> None:
     _written(tmp_path / "home", tmp_path / "a.db", **changes)
 
     with pytest.raises(Unavailable, match="cannot be read as the memory"):
         verified_state.load(tmp_path / "home", tmp_path / "a.db")
 
 
-def test_a_home_that_cannot_be_written_is_told_and_nothing_is_raised(tmp_path: Path) -> None:
+def test_unwritable_home_is_reported_without_raising(tmp_path: Path) -> None:
     (tmp_path / "home").write_text("a file in the folder's place")
 
     told = verified_state.save(tmp_path / "home", tmp_path / "a.db", [])
@@ -70,7 +70,7 @@ def test_a_home_that_cannot_be_written_is_told_and_nothing_is_raised(tmp_path: P
     assert "cannot be remembered" in told
 
 
-def test_a_memory_that_cannot_take_its_name_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_failed_rename_leaves_no_temporary_file(tmp_path: Path) -> None:
     file = verified_state.state_path(tmp_path / "home", tmp_path / "a.db")
     (file / "in the way").mkdir(parents=True)
 

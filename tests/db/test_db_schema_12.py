@@ -43,7 +43,7 @@ def downgrade(path: Path, schema: int) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("schema", [12, 13, 14, 15, 16])
-def test_facts_dialogues_vectors_and_votes_come_through_the_migration(opening: Opening, schema: int) -> None:
+def test_facts_dialogues_vectors_and_votes_survive_migration(opening: Opening, schema: int) -> None:
     older = opening(embedder=WordEmbedder(64))
     older.store("Ann: I bought a kayak", thread="talk", seq=1)
     turn = older.store("Bob: I bought a kayak too", thread="talk", seq=2)

@@ -1,4 +1,4 @@
-"""A file from before search by meaning: it opens, and everything that is derived is made or pending."""
+"""A database from before semantic search opens, and all derived data is built or pending."""
 
 from pathlib import Path
 from typing import Any
@@ -84,7 +84,7 @@ def memory(opening: Opening) -> Memory:
     return opening("older version.db", embedder=WordEmbedder(64))
 
 
-def test_windows_and_what_is_pending_are_as_if_the_facts_were_stored_now(opening: Opening, memory: Memory) -> None:
+def test_windows_and_pending_rows_match_newly_stored_facts(opening: Opening, memory: Memory) -> None:
     windows = set(rows(memory, "SELECT * FROM turn_window"))
     made = {
         row
@@ -101,7 +101,7 @@ def test_windows_and_what_is_pending_are_as_if_the_facts_were_stored_now(opening
     assert [] == rows(memory, "SELECT 1 FROM pending")
 
 
-def test_searches_find_what_was_stored_before(memory: Memory) -> None:
+def test_search_finds_migrated_facts(memory: Memory) -> None:
     by_words = memory.call(SearchFacts(query="zeppelin", mode="text"))
     first = memory.call(SearchFacts(query="the boat number 0"))
     embed(memory)
@@ -117,7 +117,7 @@ def test_searches_find_what_was_stored_before(memory: Memory) -> None:
     assert ["text", "text-window", "vector", "vector-window"] == [one.list for one in hit.explain]
 
 
-def test_near_duplicates_of_before_are_flagged(memory: Memory) -> None:
+def test_migrated_near_duplicates_are_flagged(memory: Memory) -> None:
     embed(memory)
 
     again = memory.store("the zeppelin number 3 .", tags=["air"])
@@ -127,14 +127,14 @@ def test_near_duplicates_of_before_are_flagged(memory: Memory) -> None:
     ] == memory.call(ShowFact(id=again.id)).similar_to
 
 
-def test_the_file_is_in_order_and_verifies(memory: Memory) -> None:
+def test_migrated_database_is_consistent_and_verifies(memory: Memory) -> None:
     assert [] == [check.found for check in memory.call(Diagnose()).checks if not check.ok]
     assert memory.call(VerifyLedger()).ok
     (kept,) = memory.path.parent.glob("*.bak")
     assert kept.name.endswith("schema-2.bak")
 
 
-def test_what_was_stored_before_can_be_forgotten_without_a_trace(memory: Memory) -> None:
+def test_migrated_fact_can_be_forgotten_without_a_trace(memory: Memory) -> None:
     (fact_id,) = rows(memory, "SELECT fact_id FROM revision WHERE content = 'the zeppelin number 4'")[0]
 
     receipt = memory.call(ForgetFact(id=fact_id))

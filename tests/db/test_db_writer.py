@@ -1,4 +1,4 @@
-"""The writer: many writes in one commit, each for itself, each answered."""
+"""The writer: many writes share a commit, but each succeeds or fails on its own."""
 
 import asyncio
 import threading
@@ -60,7 +60,7 @@ def test_writes_that_wait_share_one_commit(database: Database) -> None:
     assert ([f"p{n}" for n in range(50)], 1) == asyncio.run(run())
 
 
-def test_writes_are_made_in_the_order_given(database: Database) -> None:
+def test_writes_run_in_submission_order(database: Database) -> None:
     given = [f"p{n}" for n in range(200)]
 
     async def run() -> list[str]:
@@ -70,7 +70,7 @@ def test_writes_are_made_in_the_order_given(database: Database) -> None:
     assert given == asyncio.run(run())
 
 
-def test_a_refused_write_takes_back_its_own_changes_and_no_others(database: Database) -> None:
+def test_refused_write_rolls_back_only_its_own_changes(database: Database) -> None:
     writes = [database.write(job) for job in (insert("one"), refused, insert("two"), refused, insert("three"))]
     results, found = asyncio.run(_of_one_batch(database, *writes))
 
@@ -78,7 +78,7 @@ def test_a_refused_write_takes_back_its_own_changes_and_no_others(database: Data
     assert ["one", "two", "three"] == found
 
 
-def test_a_write_after_a_refused_one_does_not_see_what_that_did(database: Database) -> None:
+def test_later_write_does_not_see_rolled_back_changes(database: Database) -> None:
     async def run() -> list[object]:
         return await outcomes(database.write(insert("one")), database.write(refused), database.write(names))
 
@@ -93,9 +93,7 @@ def test_refused_writes_alone_make_no_commit(database: Database) -> None:
 
 
 @pytest.mark.parametrize("error", [ValueError("odd"), ZeroDivisionError(), KeyError(3), StopIteration(), MemoryError()])
-def test_whatever_a_write_raises_reaches_its_caller_and_the_writer_goes_on(
-    database: Database, error: Exception
-) -> None:
+def test_write_exception_reaches_the_caller_and_the_writer_continues(database: Database, error: Exception) -> None:
     def broken(tx: Tx) -> None:
         insert("broken")(tx)
         raise error
@@ -108,7 +106,7 @@ def test_whatever_a_write_raises_reaches_its_caller_and_the_writer_goes_on(
     assert [told, "str", "sound"] == asyncio.run(asyncio.wait_for(run(), WAIT_SECONDS))
 
 
-def test_an_error_of_sqlite_in_one_write_is_told_in_our_words(database: Database) -> None:
+def test_sqlite_errors_are_translated(database: Database) -> None:
     async def run() -> list[str]:
         await database.write(insert("one"))
         return kinds(
@@ -122,7 +120,7 @@ def test_an_error_of_sqlite_in_one_write_is_told_in_our_words(database: Database
     assert ["conflict", "internal", "str"] == asyncio.run(run())
 
 
-def test_a_write_that_was_cancelled_before_it_began_is_not_made(database: Database) -> None:
+def test_write_cancelled_before_it_starts_is_skipped(database: Database) -> None:
     gate = Gate()
 
     async def run() -> list[str]:
@@ -159,9 +157,7 @@ def test_a_write_that_was_cancelled_after_it_began_is_finished(database: Databas
     assert ["CancelledError", "begun", "after"] == asyncio.run(run())
 
 
-def test_more_writes_than_the_queue_holds_are_refused_at_once(
-    database: Database, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_writes_beyond_the_queue_limit_are_refused(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "QUEUE_OPS_MAX", 3)
     gate = Gate()
 
@@ -180,7 +176,7 @@ def test_more_writes_than_the_queue_holds_are_refused_at_once(
     assert (["p0", "p1", "p2", "later"], 100) == asyncio.run(run())
 
 
-def test_closing_finishes_what_is_queued(path: Path) -> None:
+def test_close_finishes_queued_writes(path: Path) -> None:
     database = Database.open(path)
     gate = Gate()
 
@@ -200,7 +196,7 @@ def test_closing_finishes_what_is_queued(path: Path) -> None:
         assert stored == asyncio.run(again.read(names)) == [f"p{n}" for n in range(150)]
 
 
-def test_a_closed_database_says_so_and_may_be_closed_again(path: Path) -> None:
+def test_closed_database_refuses_calls_and_can_be_closed_again(path: Path) -> None:
     database = Database.open(path)
     database.close()
     database.close()
@@ -239,7 +235,7 @@ def test_several_event_loops_write_at_once(database: Database) -> None:
     assert {f"{loop}-{n}" for loop in range(4) for n in range(50)} == set(found)
 
 
-def test_an_event_loop_that_ended_does_not_hold_others_up(database: Database) -> None:
+def test_closed_event_loop_does_not_block_others(database: Database) -> None:
     gate = Gate()
 
     async def leave() -> None:
@@ -255,7 +251,7 @@ def test_an_event_loop_that_ended_does_not_hold_others_up(database: Database) ->
 
 
 @pytest.mark.parametrize(("batch_ops", "expected"), [(1, 21), (4, 6), (100, 1)])
-def test_a_batch_holds_no_more_writes_than_it_may(path: Path, batch_ops: int, expected: int) -> None:
+def test_batch_size_is_limited(path: Path, batch_ops: int, expected: int) -> None:
     gate = Gate()
 
     async def run(database: Database) -> int:
@@ -271,7 +267,7 @@ def test_a_batch_holds_no_more_writes_than_it_may(path: Path, batch_ops: int, ex
         assert expected == asyncio.run(run(database))
 
 
-def test_a_batch_ends_when_its_time_is_over(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batch_duration_is_limited(database: Database, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(db_writer, "BATCH_WORK_MS", -1)
 
     async def run() -> int:
@@ -281,7 +277,7 @@ def test_a_batch_ends_when_its_time_is_over(database: Database, monkeypatch: pyt
     assert 20 == asyncio.run(run())
 
 
-def test_what_is_acknowledged_is_in_the_file(database: Database) -> None:
+def test_acknowledged_writes_are_committed(database: Database) -> None:
     other = apsw.Connection(str(database.path))
 
     async def run() -> list[list[str]]:
@@ -295,7 +291,7 @@ def test_what_is_acknowledged_is_in_the_file(database: Database) -> None:
     other.close()
 
 
-def test_a_file_that_another_process_keeps_locked_is_unavailable_and_then_not(path: Path) -> None:
+def test_locked_database_is_unavailable_until_unlocked(path: Path) -> None:
     with opened(path, busy_timeout_ms=20) as database:
         other = apsw.Connection(str(path))
         other.execute("BEGIN IMMEDIATE")
@@ -311,7 +307,7 @@ def test_a_file_that_another_process_keeps_locked_is_unavailable_and_then_not(pa
     assert (["unavailable"] * 10, ["str"] * 10) == (locked, free)
 
 
-def test_writes_that_wait_for_a_locked_file_wait_once_and_together(path: Path) -> None:
+def test_queued_writes_share_one_lock_timeout(path: Path) -> None:
     with opened(path, busy_timeout_ms=20) as database:
         other = apsw.Connection(str(path))
         other.execute("BEGIN IMMEDIATE")
@@ -326,7 +322,7 @@ def test_writes_that_wait_for_a_locked_file_wait_once_and_together(path: Path) -
     assert 3 > len({id(error) for error in asked}), "one failed beginning is told to all who waited for it"
 
 
-def test_a_file_that_cannot_be_opened_for_writing_is_told_to_every_caller_and_the_writer_goes_on(path: Path) -> None:
+def test_open_failure_reaches_every_caller_and_the_writer_continues(path: Path) -> None:
     failures = 3
 
     def connect() -> apsw.Connection:
@@ -345,7 +341,7 @@ def test_a_file_that_cannot_be_opened_for_writing_is_told_to_every_caller_and_th
     assert "cannot be opened (Input/output error)" in str(results[0])
 
 
-def test_writes_of_one_scope_share_it_until_another_write_comes(database: Database) -> None:
+def test_consecutive_writes_share_a_scope(database: Database) -> None:
     gate, seen = Gate(), []
 
     @contextmanager
@@ -371,7 +367,7 @@ def test_writes_of_one_scope_share_it_until_another_write_comes(database: Databa
     assert [["a", "b"], ["c"]] == seen
 
 
-def test_a_refused_write_of_a_scope_leaves_the_others_of_it(database: Database) -> None:
+def test_refused_write_does_not_affect_others_in_its_scope(database: Database) -> None:
     @contextmanager
     def scope(tx: Tx) -> Iterator[Tx]:
         yield tx
@@ -384,7 +380,7 @@ def test_a_refused_write_of_a_scope_leaves_the_others_of_it(database: Database) 
     assert ["one", "after 1", "two", "after 3"] == found
 
 
-def test_what_a_scope_refuses_in_the_end_is_told_to_its_writes_alone(database: Database) -> None:
+def test_failure_on_scope_exit_affects_only_its_writes(database: Database) -> None:
     @contextmanager
     def scope(tx: Tx) -> Iterator[Tx]:
         yield tx

@@ -28,7 +28,7 @@ HEAD = Checkpoint(ORIGIN, 7, hashlib.sha256(b"root").digest())
 SIGNED = checkpoint.sign(HEAD, SIGNER)
 
 
-def test_the_published_key_and_note_are_made_and_verified() -> None:
+def test_published_key_and_note_are_reproduced_and_verified() -> None:
     signer = Signer("PeterNeumann", SEED)
 
     assert VKEY == signer.vkey
@@ -37,7 +37,7 @@ def test_the_published_key_and_note_are_made_and_verified() -> None:
     assert signer.key == checkpoint.parse_vkey(VKEY)
 
 
-def test_the_published_checkpoint_reads_as_what_it_says() -> None:
+def test_published_checkpoint_is_parsed() -> None:
     note = (
         "example.com/behind-the-sofa\n20852163\nCsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=\n\n"
         "— example.com/behind-the-sofa "
@@ -53,7 +53,7 @@ def test_the_published_checkpoint_reads_as_what_it_says() -> None:
 
 
 @pytest.mark.parametrize("cut", range(len(VKEY)))
-def test_no_part_of_a_key_and_no_changed_key_is_accepted(cut: int) -> None:
+def test_truncated_or_changed_key_is_refused(cut: int) -> None:
     changed = VKEY[:cut] + chr(ord(VKEY[cut]) + 1) + VKEY[cut + 1 :]
     for text in (VKEY[:cut], VKEY[cut + 1 :], changed):
         with pytest.raises(Invalid):
@@ -76,12 +76,12 @@ def test_a_key_of_another_length_type_or_form_is_refused(vkey: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "a b", "a+b", "a\u2003b", "a\nb", "a\x7fb", "a\ud800"])
-def test_a_signer_needs_a_name_that_a_note_can_hold(name: str) -> None:
+def test_signer_name_must_be_valid_in_a_note(name: str) -> None:
     with pytest.raises(Invalid):
         Signer(name, b"\x01" * 32)
 
 
-def test_a_signer_needs_a_whole_seed_and_does_not_show_it() -> None:
+def test_signer_requires_a_full_seed_and_hides_it() -> None:
     with pytest.raises(Invalid):
         Signer(ORIGIN, b"\x01" * 31)
 
@@ -110,12 +110,12 @@ def test_a_signed_checkpoint_reads_back_and_verifies(size: int, root: bytes) -> 
         Checkpoint("a", 1, b"\0" * 31),
     ],
 )
-def test_a_checkpoint_that_could_not_be_read_back_is_not_signed(head: Checkpoint) -> None:
+def test_unparsable_checkpoint_is_not_signed(head: Checkpoint) -> None:
     with pytest.raises(Invalid):
         checkpoint.sign(head, SIGNER)
 
 
-def test_lines_of_unknown_keys_are_passed_over() -> None:
+def test_signatures_of_unknown_keys_are_ignored() -> None:
     cosigned = SIGNED + checkpoint.sign(HEAD, Signer("witness.example", b"\x03" * 32)).splitlines(keepends=True)[-1]
     timed = cosigned + "— witness.example/timed " + base64.b64encode(b"\x04" * 76).decode() + "\n"
 
@@ -124,7 +124,7 @@ def test_lines_of_unknown_keys_are_passed_over() -> None:
         checkpoint.verify(timed, [OTHER.vkey])
 
 
-def test_a_bad_signature_of_a_known_key_fails_the_note_whoever_else_signed() -> None:
+def test_bad_signature_of_a_known_key_fails_the_note() -> None:
     both = SIGNED + checkpoint.sign(Checkpoint(ORIGIN, 8, HEAD.root), OTHER).splitlines(keepends=True)[-1]
 
     assert HEAD == checkpoint.verify(both, [SIGNER.vkey])
@@ -132,7 +132,7 @@ def test_a_bad_signature_of_a_known_key_fails_the_note_whoever_else_signed() -> 
         checkpoint.verify(both, [SIGNER.vkey, OTHER.vkey])
 
 
-def test_a_threshold_counts_keys_and_neither_lines_nor_names() -> None:
+def test_threshold_counts_distinct_keys() -> None:
     alias = Signer("alias", SIGNER.seed)
     line = SIGNED.splitlines(keepends=True)[-1]
     twice = SIGNED + line + checkpoint.sign(HEAD, alias).splitlines(keepends=True)[-1]
@@ -145,7 +145,7 @@ def test_a_threshold_counts_keys_and_neither_lines_nor_names() -> None:
         checkpoint.verify(SIGNED, [SIGNER.vkey], threshold=0)
 
 
-def test_a_checkpoint_of_another_log_is_refused_where_the_log_is_given() -> None:
+def test_checkpoint_with_an_unexpected_origin_is_refused() -> None:
     with pytest.raises(Corrupt, match="not of"):
         checkpoint.verify(SIGNED, [SIGNER.vkey], origin="cortex/transactions/other")
 
@@ -187,7 +187,7 @@ def forms() -> list[str]:
 
 
 @pytest.mark.parametrize("note", forms(), ids=range(len(forms())))
-def test_a_note_in_any_other_form_than_the_canonical_is_refused(note: str) -> None:
+def test_non_canonical_note_is_refused(note: str) -> None:
     with pytest.raises(Corrupt):
         checkpoint.parse(note)
 
@@ -206,7 +206,7 @@ def test_a_mutated_checkpoint_never_verifies_as_another(data: st.DataObject) -> 
 
 
 @given(st.text(max_size=300) | st.text(st.sampled_from("ax7A=/+ \n—"), max_size=60))
-def test_any_text_is_a_checkpoint_or_corrupt(text: str) -> None:
+def test_arbitrary_text_parses_or_raises_corrupt(text: str) -> None:
     for parse in (checkpoint.parse, checkpoint.parse_vkey):
         try:
             parse(text)

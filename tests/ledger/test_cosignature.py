@@ -28,7 +28,7 @@ LINE = cosignature.cosign(NOTE, WITNESS, AT)
 COSIGNED = NOTE + LINE
 
 
-def test_the_published_note_reads_as_two_signatures_of_which_one_holds_a_time() -> None:
+def test_published_note_has_a_signature_and_a_cosignature() -> None:
     _, (log, witness) = checkpoint.parse(f"{BODY}\n{LOG_LINE}{WITNESS_LINE}")
 
     assert (64, 72) == (len(log.signature), len(witness.signature))
@@ -37,7 +37,7 @@ def test_the_published_note_reads_as_two_signatures_of_which_one_holds_a_time() 
     assert f"{BODY}\n{LOG_LINE}{WITNESS_LINE}" == cosignature.add_lines(f"{BODY}\n{LOG_LINE}", [WITNESS_LINE])
 
 
-def test_a_line_is_what_the_specification_says_put_together_by_hand() -> None:
+def test_signature_line_matches_the_specification() -> None:
     key = SigningKey(b"\x02" * 32)
     key_id = hashlib.sha256(b"witness.example.com/w1\n\x04" + bytes(key.verify_key)).digest()[:4]
     signed = key.sign(b"cosignature/v1\ntime 1679315147\n" + BODY.encode()).signature
@@ -51,7 +51,7 @@ def test_a_line_is_what_the_specification_says_put_together_by_hand() -> None:
 
 
 @given(st.integers(0, 2**63 - 1))
-def test_a_cosignature_gives_back_its_time(at: int) -> None:
+def test_verification_returns_the_cosignature_time(at: int) -> None:
     note = cosignature.add_lines(NOTE, [cosignature.cosign(NOTE, WITNESS, at)])
 
     assert at == cosignature.verify_cosignature(note, WITNESS.vkey)
@@ -59,19 +59,19 @@ def test_a_cosignature_gives_back_its_time(at: int) -> None:
 
 
 @pytest.mark.parametrize("at", [-1, 2**63])
-def test_a_time_that_no_verifier_takes_is_not_signed(at: int) -> None:
+def test_out_of_range_time_is_not_signed(at: int) -> None:
     with pytest.raises(Invalid):
         cosignature.cosign(NOTE, WITNESS, at)
 
 
-def test_a_time_past_the_largest_is_corrupt() -> None:
+def test_time_above_the_maximum_is_corrupt() -> None:
     raw = WITNESS.key.key_id + b"\xff" * 8 + b"\0" * 64
 
     with pytest.raises(Corrupt, match="second"):
         cosignature.cosigned_at(f"{NOTE}— {WITNESS.name} {base64.b64encode(raw).decode()}\n", WITNESS.vkey)
 
 
-def test_a_note_without_the_witness_is_told_from_one_with_a_bad_line() -> None:
+def test_missing_and_invalid_cosignatures_are_distinguished() -> None:
     other = WitnessSigner("other.example", b"\x03" * 32)
 
     assert None is cosignature.cosigned_at(COSIGNED, other.vkey)
@@ -81,7 +81,7 @@ def test_a_note_without_the_witness_is_told_from_one_with_a_bad_line() -> None:
         cosignature.cosigned_at(COSIGNED.replace("\n7\n", "\n8\n"), WITNESS.vkey)
 
 
-def test_the_first_of_several_times_counts_and_a_bad_line_among_them_fails() -> None:
+def test_first_of_several_cosignatures_counts_and_all_must_be_valid() -> None:
     later = cosignature.cosign(NOTE, WITNESS, AT + 60)
     forged = cosignature.cosign(NOTE.replace("\n7\n", "\n8\n"), WITNESS, AT - 60)
 
@@ -90,7 +90,7 @@ def test_the_first_of_several_times_counts_and_a_bad_line_among_them_fails() -> 
         cosignature.verify_cosignature(NOTE + LINE + forged, WITNESS.vkey)
 
 
-def test_a_log_key_is_no_witness_key_and_the_other_way_round() -> None:
+def test_log_and_witness_keys_are_not_interchangeable() -> None:
     log_of_same_seed = Signer(WITNESS.name, WITNESS.seed)
 
     with pytest.raises(Invalid, match="not an Ed25519 witness key"):
@@ -101,7 +101,7 @@ def test_a_log_key_is_no_witness_key_and_the_other_way_round() -> None:
     assert None is cosignature.cosigned_at(checkpoint.sign_text(BODY, log_of_same_seed), WITNESS.vkey)
 
 
-def test_a_witness_does_not_show_its_seed_and_needs_a_name_that_a_note_can_hold() -> None:
+def test_witness_hides_its_seed_and_requires_a_valid_name() -> None:
     assert "seed" not in repr(WITNESS)
     assert repr(WITNESS.seed) not in repr(WITNESS)
     for name, seed in (("a b", b"\x02" * 32), ("a", b"\x02" * 31)):
@@ -130,7 +130,7 @@ def test_a_malformed_line_is_not_added(line: str) -> None:
         cosignature.add_lines(NOTE, [line])
 
 
-def test_a_note_takes_only_so_many_lines() -> None:
+def test_signature_lines_per_note_are_limited() -> None:
     lines = [
         cosignature.cosign(NOTE, WitnessSigner(f"w{n}", b"\x05" * 32), AT) for n in range(limits.NOTE_SIGNATURES_MAX)
     ]

@@ -59,7 +59,7 @@ def leaves(draw: st.DrawFn) -> dict[str, Any]:
     }
 
 
-def test_a_leaf_has_these_bytes() -> None:
+def test_leaf_encodes_to_known_bytes() -> None:
     encoded = encoding.leaf(**LEAF)
 
     expected = (
@@ -71,7 +71,7 @@ def test_a_leaf_has_these_bytes() -> None:
 
 
 @given(leaves())
-def test_both_encoders_write_what_the_library_writes_and_it_reads_back(fields: dict[str, Any]) -> None:
+def test_both_encoders_match_rfc8785_and_round_trip(fields: dict[str, Any]) -> None:
     checked = encoding.leaf(**fields)
     fast = encoding.encode(tuple(fields[name] for name in sorted(fields)))  # type: ignore[arg-type]
 
@@ -81,7 +81,7 @@ def test_both_encoders_write_what_the_library_writes_and_it_reads_back(fields: d
 
 
 @given(st.text(st.characters(exclude_categories=("Cs",)), max_size=30))
-def test_the_fast_encoder_writes_any_stored_text_as_the_library_does(text: str) -> None:
+def test_fast_encoder_matches_rfc8785_for_any_text(text: str) -> None:
     fields = {**LEAF, "actor": text, "kind": text, "prev": text, "subject": text, "ts": text}
 
     fast = encoding.encode(tuple(fields[name] for name in sorted(fields)))  # type: ignore[arg-type]
@@ -122,7 +122,7 @@ def test_a_leaf_outside_the_profile_is_refused(name: str, value: object) -> None
         encoding.leaf(**{**LEAF, name: value})
 
 
-def test_a_leaf_that_no_bundle_line_could_hold_is_refused() -> None:
+def test_leaf_too_large_for_a_bundle_line_is_refused() -> None:
     with pytest.raises(TooLarge, match="BUNDLE_LINE_BYTES_MAX"):
         encoding.leaf(**{**LEAF, "subject": "x" * limits.BUNDLE_LINE_BYTES_MAX})
 
@@ -155,7 +155,7 @@ def changed_forms() -> list[bytes]:
 
 
 @pytest.mark.parametrize("line", changed_forms(), ids=range(len(changed_forms())))
-def test_a_line_in_any_other_form_than_the_canonical_is_refused(line: bytes) -> None:
+def test_non_canonical_line_is_refused(line: bytes) -> None:
     with pytest.raises(Invalid):
         encoding.parse_leaf(line)
 
@@ -176,7 +176,7 @@ def test_a_mutated_line_is_refused_or_is_canonical_itself(data: st.DataObject) -
 
 
 @given(st.binary(max_size=200))
-def test_any_bytes_are_a_leaf_or_invalid(line: bytes) -> None:
+def test_arbitrary_bytes_parse_or_raise_invalid(line: bytes) -> None:
     with pytest.raises(CortexError) as raised:
         encoding.parse_leaf(line)
 
@@ -187,7 +187,7 @@ def test_the_first_link_is_the_hash_of_the_origin() -> None:
     assert hashlib.sha256(b"cortex/transactions/a/b").hexdigest() == encoding.origin_link("cortex/transactions/a/b")
 
 
-def test_a_digest_is_the_hmac_of_the_fields_each_with_its_length() -> None:
+def test_digest_is_the_hmac_of_length_prefixed_fields() -> None:
     fields = ("né\n", "", None, None, None, "{}", None, None, None, None, "7")
 
     digest = encoding.fact_digest(b"salt", fields)
@@ -211,6 +211,6 @@ def test_two_facts_share_a_digest_only_if_they_are_the_same(
 
 
 @pytest.mark.parametrize("fields", [("x",) * 10, ("x",) * 12, ("\ud800", *[None] * 10)])
-def test_a_digest_of_other_than_the_fields_of_a_fact_is_refused(fields: tuple[str | None, ...]) -> None:
+def test_digest_requires_exactly_the_fact_fields(fields: tuple[str | None, ...]) -> None:
     with pytest.raises(Invalid):
         encoding.fact_digest(b"salt", fields)

@@ -1,4 +1,4 @@
-"""Readers of what outsiders bring: they refuse in their own words, accept one form alone, and agree with each other."""
+"""Both parsers of untrusted input raise only their own errors, accept only canonical forms, and agree."""
 
 import json
 import re
@@ -178,7 +178,7 @@ def theirs_of_note(text: str) -> tuple[object, ...] | None:
 @settings(max_examples=examples(60, 1_500))
 @given(changed(NOTES[0], NOTES[1], COSIGNED))
 @example(NOTES[1])
-def test_a_note_has_one_form_and_both_read_the_same_in_it(text: str) -> None:
+def test_both_parsers_agree_on_notes(text: str) -> None:
     ours = ours_of_note(text)
 
     assert ours == theirs_of_note(text)
@@ -187,7 +187,7 @@ def test_a_note_has_one_form_and_both_read_the_same_in_it(text: str) -> None:
 
 @settings(max_examples=examples(30, 800))
 @given(changed(NOTES[1], COSIGNED))
-def test_a_changed_note_never_vouches_for_another_checkpoint(text: str) -> None:
+def test_mutated_note_never_verifies_as_another_checkpoint(text: str) -> None:
     for keys, most in [([SIGNER.vkey], 1), ([SIGNER.vkey, WITNESS.vkey], 2)]:
         try:
             found = checkpoint.verify(text, keys, most)
@@ -199,7 +199,7 @@ def test_a_changed_note_never_vouches_for_another_checkpoint(text: str) -> None:
 
 @settings(max_examples=examples(30, 800))
 @given(changed(SIGNER.vkey, WITNESS.vkey))
-def test_a_key_has_one_form_and_both_read_the_same_in_it(text: str) -> None:
+def test_both_parsers_agree_on_keys(text: str) -> None:
     ours = theirs = None
     try:
         key = checkpoint.parse_vkey(text)
@@ -233,7 +233,7 @@ def theirs_of_proof(text: str) -> tuple[object, ...] | None:
 @given(changed(PROOF, FIRST_PROOF))
 @example(PROOF)
 @example(FIRST_PROOF.replace("index 0", "index 9007199254740991"))
-def test_a_proof_has_one_form_and_both_read_the_same_in_it(text: str) -> None:
+def test_both_parsers_agree_on_proofs(text: str) -> None:
     ours = None
     try:
         found = proof.parse(text)
@@ -247,7 +247,7 @@ def test_a_proof_has_one_form_and_both_read_the_same_in_it(text: str) -> None:
 
 @settings(max_examples=examples(30, 600))
 @given(changed(PROOF))
-def test_a_changed_proof_never_vouches_for_another_place(text: str) -> None:
+def test_mutated_proof_never_verifies_for_another_index(text: str) -> None:
     try:
         index, found = proof.verify(text, merkle.leaf_hash(LEAVES[2]), [SIGNER.vkey])
     except Corrupt:
@@ -273,7 +273,7 @@ def both_of_leaf(line: bytes) -> tuple[bool, bool]:
 @example(LEAVES[3].decode().replace("T09:", "T24:"))
 @example(LEAVES[3].decode().replace("2026-", "0000-"))
 @example(LEAVES[3].decode().replace("tea", "\ud800"))
-def test_a_leaf_has_one_form_and_both_accept_it_alone(text: str) -> None:
+def test_both_parsers_accept_only_canonical_leaves(text: str) -> None:
     ours, theirs = both_of_leaf(text.encode("utf-8", "surrogatepass"))
 
     assert ours == theirs
@@ -284,7 +284,7 @@ def test_a_leaf_has_one_form_and_both_accept_it_alone(text: str) -> None:
     st.binary(max_size=100)
     | st.binary(max_size=4).flatmap(lambda piece: st.sampled_from([LEAVES[3] + piece, piece + LEAVES[0]]))
 )
-def test_any_bytes_are_a_leaf_for_both_or_for_neither(line: bytes) -> None:
+def test_both_parsers_agree_on_arbitrary_bytes(line: bytes) -> None:
     ours, theirs = both_of_leaf(line)
 
     assert ours == theirs
@@ -345,7 +345,7 @@ def sound(report: verify.Report) -> bool:
 
 @settings(max_examples=examples(30, 400), suppress_health_check=SAME_FOLDER)
 @given(part=st.sampled_from(sorted(PARTS)), form=st.sampled_from(["directory", "zip"]), data=st.data())
-def test_a_changed_file_of_a_bundle_is_found_or_says_the_same(
+def test_mutated_bundle_file_is_detected_or_equivalent(
     tmp_path: Path, part: str, form: str, data: st.DataObject
 ) -> None:
     text = data.draw(mutations(PARTS[part].decode()))
@@ -366,7 +366,7 @@ def heads_in(text: str) -> list[Checkpoint]:
 
 @settings(max_examples=examples(30, 500), suppress_health_check=SAME_FOLDER)
 @given(changed(document(), proven()))
-def test_a_changed_document_is_found_or_says_the_same(tmp_path: Path, text: str) -> None:
+def test_mutated_document_is_detected_or_equivalent(tmp_path: Path, text: str) -> None:
     path = tmp_path / "document"
     path.write_bytes(text.encode("utf-8", "surrogatepass"))
 
@@ -390,9 +390,7 @@ def said_by(text: str) -> bool:
         st.tuples(st.integers(0, 1 << 16), st.binary(max_size=3), st.integers(0, 3)), min_size=1, max_size=3
     )
 )
-def test_changed_bytes_of_an_archive_are_found_or_say_the_same(
-    tmp_path: Path, changes: list[tuple[int, bytes, int]]
-) -> None:
+def test_mutated_archive_is_detected_or_equivalent(tmp_path: Path, changes: list[tuple[int, bytes, int]]) -> None:
     path = written(tmp_path / "bundle", "zip", PARTS)
     raw = path.read_bytes()
     for place, piece, gone in changes:

@@ -1,4 +1,4 @@
-"""Answers that others published: trees, notes, signatures and canonical JSON, asked of both implementations."""
+"""Published test vectors for trees, notes, signatures and canonical JSON, run against both implementations."""
 
 import base64
 import hashlib
@@ -192,7 +192,7 @@ def subtree(level: int, index: int) -> bytes:
     return hashlib.sha256(b"\1" + subtree(level - 1, 2 * index) + subtree(level - 1, 2 * index + 1)).digest()
 
 
-def test_the_published_roots_are_those_of_both_trees() -> None:
+def test_both_trees_give_the_published_roots() -> None:
     leaves = [merkle.leaf_hash(data) for data in CT_LEAVES]
     log = verify._Log(range(1, 9))
     for size, leaf in enumerate(leaves):
@@ -203,7 +203,7 @@ def test_the_published_roots_are_those_of_both_trees() -> None:
 
 
 @pytest.mark.parametrize(("index", "size", "path"), CT_INCLUSION)
-def test_the_published_inclusion_proofs_are_made_and_climbed_by_both(index: int, size: int, path: list[str]) -> None:
+def test_published_inclusion_proofs_are_reproduced_and_verified(index: int, size: int, path: list[str]) -> None:
     leaf, expected = merkle.leaf_hash(CT_LEAVES[index]), bytes.fromhex(CT_ROOTS[size - 1])
 
     made = merkle.inclusion_proof(index, size, subtree)
@@ -214,7 +214,7 @@ def test_the_published_inclusion_proofs_are_made_and_climbed_by_both(index: int,
 
 
 @pytest.mark.parametrize(("old", "new", "path"), CT_CONSISTENCY)
-def test_the_published_consistency_proofs_are_made_and_climbed(old: int, new: int, path: list[str]) -> None:
+def test_published_consistency_proofs_are_reproduced_and_verified(old: int, new: int, path: list[str]) -> None:
     made = merkle.consistency_proof(old, new, subtree)
 
     assert path == [found.hex() for found in made]
@@ -222,7 +222,7 @@ def test_the_published_consistency_proofs_are_made_and_climbed(old: int, new: in
 
 
 @given(st.integers(0, 20), st.integers(0, 20), st.lists(st.sampled_from(hashes(CT_ROOTS)), max_size=6))
-def test_any_path_leads_both_to_the_same_root_or_to_none(index: int, size: int, path: list[bytes]) -> None:
+def test_both_verifiers_agree_on_any_proof_path(index: int, size: int, path: list[bytes]) -> None:
     leaf = merkle.leaf_hash(b"leaf")
     found = verify._climb(leaf, index, size, path)
 
@@ -257,7 +257,7 @@ def test_the_vectors_of_rfc_8032_are_signed_and_verified_by_both(
 
 
 @pytest.mark.parametrize(("message", "public", "start", "scalar", "expected"), SPECCHECK, ids=range(12))
-def test_the_cases_of_the_many_eddsas_are_judged_strictly_by_both(
+def test_both_verifiers_are_strict_on_eddsa_edge_cases(
     message: str, public: str, start: str, scalar: str, expected: bool
 ) -> None:
     assert expected == judged(bytes.fromhex(public), bytes.fromhex(message), bytes.fromhex(start + scalar))
@@ -285,7 +285,7 @@ def test_a_scalar_with_the_order_added_is_not_accepted(times: int) -> None:
 
 
 @pytest.mark.parametrize("scalar", [0, ORDER - 1, ORDER, ORDER + 1, 2**252, 2**253 - 1, 2**255 - 1, 2**256 - 1])
-def test_a_scalar_at_a_border_is_not_accepted_for_another(scalar: int) -> None:
+def test_boundary_scalars_are_refused(scalar: int) -> None:
     _, public, message, signature = map(bytes.fromhex, RFC_8032[1])
 
     assert not judged(public, message, signature[:32] + scalar.to_bytes(32, "little"))
@@ -303,7 +303,7 @@ HIGH = [(y | sign << 255).to_bytes(32, "little") for y in [*range(19), *range(2*
 
 
 @pytest.mark.parametrize("encoded", HIGH, ids=range(len(HIGH)))
-def test_a_point_at_the_edge_of_the_field_is_judged_alike(encoded: bytes) -> None:
+def test_both_verifiers_refuse_boundary_points(encoded: bytes) -> None:
     _, public, message, signature = map(bytes.fromhex, RFC_8032[1])
 
     assert not judged(encoded, message, signature)
@@ -327,8 +327,8 @@ def shifted(scalar: int, eighths: int) -> bytes:
 
 
 @pytest.mark.parametrize(("key_eighths", "start_eighths"), list(itertools.product(range(8), range(8))))
-def test_torsion_is_judged_by_the_equation_without_the_cofactor(key_eighths: int, start_eighths: int) -> None:
-    """Computed here and not published: S = r + h·a satisfies it exactly if R's torsion + h · A's torsion is none."""
+def test_torsion_is_checked_with_the_cofactorless_equation(key_eighths: int, start_eighths: int) -> None:
+    """These cases are computed here: S = r + h·a is valid exactly if R's torsion + h · A's torsion is zero."""
     secret, nonce = 0x1234567 << 200, 0x7654321 << 180
     public, start = shifted(secret, key_eighths), shifted(nonce, start_eighths)
     for message in (b"a", b"b", b"c"):
@@ -366,7 +366,7 @@ def test_published_notes_verify_with_their_published_keys_by_both() -> None:
     assert verify.verify_ed25519(verify.parse_vkey(key)[2], read.signed, read.signatures[0][2])
 
 
-def test_the_checkpoint_of_the_specification_reads_the_same_for_both() -> None:
+def test_both_parsers_agree_on_the_specification_checkpoint() -> None:
     note = (
         "example.com/behind-the-sofa\n20852163\nCsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=\n\n"
         "— example.com/behind-the-sofa "
@@ -381,8 +381,8 @@ def test_the_checkpoint_of_the_specification_reads_the_same_for_both() -> None:
     assert [(line.name, line.key_id, line.signature) for line in lines] == read.signatures
 
 
-def test_the_form_of_the_specifications_proof_is_read() -> None:
-    """The hashes are those of C2SP's example, which leaves its signatures out: the note is ours."""
+def test_specification_proof_format_is_parsed() -> None:
+    """The hashes come from C2SP's example. It omits its signatures, so the note is generated here."""
     lines = [
         "gSKyXoYZUgZ6jduWYrkDOARinOMGJveXjgMkBTcdPlQ=",
         "B95lDa8R83lS8n0eG+o0buTxRKQTYFi//1U8anccXmA=",
@@ -434,7 +434,7 @@ LEAF: dict[str, Any] = {
         ("</script>", '"</script>"'),
     ],
 )
-def test_text_is_written_as_rfc_8785_writes_it_and_read_by_both(text: str, written: str) -> None:
+def test_text_encoding_follows_rfc_8785(text: str, written: str) -> None:
     line = encoding.leaf(**{**LEAF, "subject": text})
 
     assert f'"subject":{written},'.encode() in line
@@ -453,7 +453,7 @@ OUTSIDE = [
 
 
 @pytest.mark.parametrize("number", OUTSIDE)
-def test_a_number_outside_the_profile_is_read_by_neither(number: str) -> None:
+def test_both_parsers_refuse_numbers_outside_the_profile(number: str) -> None:
     line = encoding.leaf(**LEAF).replace(b'"idx":6', f'"idx":{number}'.encode())
 
     assert verify.parse_leaf(line) is None
@@ -462,7 +462,7 @@ def test_a_number_outside_the_profile_is_read_by_neither(number: str) -> None:
 
 
 @pytest.mark.parametrize("code", [*range(0x20), *range(0x7F, 0xA0)])
-def test_a_control_character_is_read_by_neither_escaped_or_bare(code: int) -> None:
+def test_both_parsers_refuse_control_characters(code: int) -> None:
     plain = encoding.leaf(**LEAF)
     for written in (chr(code), f"\\u{code:04x}", json.dumps(chr(code))[1:-1]):
         line = plain.replace(b'"subject":"s"', f'"subject":"s{written}"'.encode())
@@ -478,7 +478,7 @@ INTEGERS = st.integers(0, 2**52)
 
 @given(TEXTS, st.none() | TEXTS, INTEGERS, st.integers(1, 1000), st.datetimes())
 @example('"\\/', "\u2028", 0, 1, datetime(1, 1, 1))  # noqa: DTZ001
-def test_any_leaf_is_the_bytes_that_the_library_writes(
+def test_leaf_encoding_matches_the_rfc8785_library(
     actor: str, optional: str | None, batch: int, width: int, at: datetime
 ) -> None:
     fields = {

@@ -57,7 +57,7 @@ def test_the_roots_are_the_published_ones() -> None:
     assert ROOTS == roots
 
 
-def test_published_proofs_are_made_and_accepted() -> None:
+def test_published_proofs_are_reproduced_and_verified() -> None:
     hashes = [merkle.leaf_hash(data) for data in INPUTS]
     roots = [bytes.fromhex(text) for text in ROOTS]
 
@@ -78,7 +78,7 @@ def test_published_proofs_are_made_and_accepted() -> None:
     merkle.verify_consistency(6, 8, consistency, roots[6], roots[8])
 
 
-def test_every_size_has_the_root_of_the_definition_and_the_compact_range_agrees() -> None:
+def test_roots_match_the_definition_and_the_compact_range() -> None:
     range_: list[bytes] = []
     for size in range(131):
         expected = naive_root(LEAVES[:size])
@@ -90,7 +90,7 @@ def test_every_size_has_the_root_of_the_definition_and_the_compact_range_agrees(
             merkle.range_append(range_, size, LEAVES[size])
 
 
-def test_appending_tells_of_every_complete_node_once() -> None:
+def test_append_reports_each_complete_node_once() -> None:
     range_: list[bytes] = []
     told: dict[tuple[int, int], bytes] = {}
     for size in range(130):
@@ -113,7 +113,7 @@ def test_every_leaf_of_every_tree_has_a_proof_that_is_accepted(size: int) -> Non
 
 
 @pytest.mark.parametrize("size", range(1, 131))
-def test_every_tree_is_the_beginning_of_every_later_one(size: int) -> None:
+def test_every_tree_is_consistent_with_every_later_tree(size: int) -> None:
     root, get = naive_root(LEAVES[:size]), nodes_of(LEAVES[:size])
     for old in range(1, size + 1) if size < 40 or size > 127 else (1, size // 2, size - 1, size):
         proof = merkle.consistency_proof(old, size, get)
@@ -193,7 +193,7 @@ def test_doubling_the_last_leaf_changes_the_root() -> None:
     assert merkle.root(LEAVES[:3]) != merkle.root([*LEAVES[:3], LEAVES[2]])
 
 
-def test_the_same_tree_needs_no_proof_but_the_same_root() -> None:
+def test_equal_sizes_need_equal_roots_and_no_proof() -> None:
     merkle.verify_consistency(3, 3, [], naive_root(LEAVES[:3]), naive_root(LEAVES[:3]))
 
     with pytest.raises(Corrupt):
@@ -201,13 +201,13 @@ def test_the_same_tree_needs_no_proof_but_the_same_root() -> None:
 
 
 @pytest.mark.parametrize(("index", "size"), [(0, 0), (3, 3), (-1, 3)])
-def test_a_proof_for_a_leaf_outside_the_tree_is_not_made(index: int, size: int) -> None:
+def test_proof_for_a_leaf_outside_the_tree_is_refused(index: int, size: int) -> None:
     with pytest.raises(Invalid):
         merkle.inclusion_proof(index, size, nodes_of(LEAVES))
 
 
 @pytest.mark.parametrize(("old", "new"), [(0, 3), (4, 3), (-1, 3)])
-def test_a_proof_between_sizes_out_of_order_is_not_made(old: int, new: int) -> None:
+def test_proof_between_reversed_sizes_is_refused(old: int, new: int) -> None:
     with pytest.raises(Invalid):
         merkle.consistency_proof(old, new, nodes_of(LEAVES))
 

@@ -1,4 +1,4 @@
-"""Proofs as text: made, read strictly, verified."""
+"""Encoding, strict parsing and verification of proofs in text form."""
 
 import base64
 
@@ -89,7 +89,7 @@ def forms() -> list[str]:
 
 
 @pytest.mark.parametrize("text", forms(), ids=range(len(forms())))
-def test_a_proof_in_any_other_form_than_the_canonical_is_refused(text: str) -> None:
+def test_non_canonical_proof_is_refused(text: str) -> None:
     with pytest.raises(Corrupt):
         proof.parse(text)
 

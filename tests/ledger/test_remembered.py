@@ -1,4 +1,4 @@
-"""The memory of earlier verifications, whatever its file holds."""
+"""Loading saved verification state from a file with arbitrary content."""
 
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from cortex.ledger import verified_state
     [b"", b"junk", b"\xff", b'{"path": "\xff", "logs": []}', b'{"path": "x", "logs": 1}', b'{"a":' + b"[" * 100_000],
     ids=range(6),
 )
-def test_a_memory_that_cannot_be_read_is_said_and_never_taken_for_none(tmp_path: Path, junk: bytes) -> None:
+def test_unreadable_state_is_an_error_and_not_treated_as_empty(tmp_path: Path, junk: bytes) -> None:
     home, database = tmp_path / "home", tmp_path / "memory.db"
     file = verified_state.state_path(home, database)
     file.parent.mkdir(parents=True)

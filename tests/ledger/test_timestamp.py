@@ -1,4 +1,4 @@
-"""RFC 3161 timestamps by a real authority: `openssl ts` behind HTTP on this machine, under certificates made here."""
+"""RFC 3161 timestamps from a real authority: `openssl ts` behind a local HTTP server, with test certificates."""
 
 import shutil
 import subprocess
@@ -139,7 +139,7 @@ def answering(body: bytes, status: int = 200, header: str = "Content-Type: appli
     return lambda _question: (status, header, body)
 
 
-def test_an_authority_is_asked_and_its_answer_says_when_and_by_whom(authority: Authority) -> None:
+def test_timestamp_has_time_and_signer(authority: Authority) -> None:
     with serving(lambda question: (200, "Content-Type: application/timestamp-reply", authority.answer(question))) as (
         url,
         seen,
@@ -152,7 +152,7 @@ def test_an_authority_is_asked_and_its_answer_says_when_and_by_whom(authority: A
     assert (27, "Z") == (len(stamped.at), stamped.at[-1])
 
 
-def test_the_kept_answer_is_one_that_openssl_checks_too(authority: Authority) -> None:
+def test_openssl_verifies_the_stored_token(authority: Authority) -> None:
     token = authority.stamp(NOTE)
 
     (authority.folder / "kept").write_bytes(token)
@@ -176,7 +176,7 @@ def test_a_timestamp_of_another_note_is_refused(authority: Authority) -> None:
         timestamp.check(token, OTHER_NOTE, authority.root())
 
 
-def test_a_timestamp_under_another_root_is_refused_though_it_has_the_same_name(authority: Authority) -> None:
+def test_other_root_with_the_same_name_is_refused(authority: Authority) -> None:
     token = authority.stamp(NOTE)
 
     with pytest.raises(Corrupt, match=r"does not verify: certificate verify error, .*issuer certificate"):
@@ -184,7 +184,7 @@ def test_a_timestamp_under_another_root_is_refused_though_it_has_the_same_name(a
 
 
 @pytest.mark.filterwarnings("ignore::UserWarning")  # what the library thinks of a changed certificate
-def test_no_changed_byte_makes_a_timestamp_say_something_else(authority: Authority) -> None:
+def test_changed_byte_never_changes_a_verified_timestamp(authority: Authority) -> None:
     token = authority.stamp(NOTE)
     stamped = timestamp.check(token, NOTE, authority.root())
     said = set()
@@ -201,7 +201,7 @@ def test_no_changed_byte_makes_a_timestamp_say_something_else(authority: Authori
     assert said <= {stamped}
 
 
-def test_no_part_of_a_timestamp_and_nothing_behind_it_is_accepted(authority: Authority) -> None:
+def test_truncated_token_or_trailing_bytes_are_refused(authority: Authority) -> None:
     token = authority.stamp(NOTE)
 
     for changed in [token + b"\0", *(token[:size] for size in range(0, len(token), 40))]:
@@ -212,12 +212,12 @@ def test_no_part_of_a_timestamp_and_nothing_behind_it_is_accepted(authority: Aut
 @pytest.mark.parametrize(
     "junk", [b"", b"\0", b"<html></html>", b"0\x80" * 200, b"\x30\x84\xff\xff\xff\xff", b"0" * 9999]
 )
-def test_junk_is_no_timestamp(authority: Authority, junk: bytes) -> None:
+def test_junk_token_is_refused(authority: Authority, junk: bytes) -> None:
     with pytest.raises(Corrupt, match="no timestamp"):
         timestamp.check(junk, NOTE, authority.root())
 
 
-def test_a_timestamp_is_read_up_to_its_limit(authority: Authority) -> None:
+def test_token_size_is_limited(authority: Authority) -> None:
     for size, told in [(timestamp.TIMESTAMP_BYTES_MAX, "no timestamp"), (timestamp.TIMESTAMP_BYTES_MAX + 1, "at most")]:
         with pytest.raises(Corrupt, match=told):
             timestamp.check(b"0" * size, NOTE, authority.root())
@@ -242,9 +242,7 @@ def test_a_timestamp_that_was_not_granted_is_refused(authority: Authority) -> No
 
 
 @pytest.mark.parametrize("borrowed", [False, True])
-def test_a_certificate_for_web_pages_signs_no_times_whatever_lies_beside_it(
-    authority: Authority, borrowed: bool
-) -> None:
+def test_tls_certificate_cannot_sign_timestamps(authority: Authority, borrowed: bool) -> None:
     authority.stamp(NOTE)
     authority.issue("web", "/CN=web", "web", "root", 9)
     authority.issue("forger", f"{LONG}/CN=root", "authority")
@@ -269,12 +267,12 @@ def test_a_certificate_for_web_pages_signs_no_times_whatever_lies_beside_it(
 @pytest.mark.parametrize(
     "roots", [b"", b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", b"\xff" * 99]
 )
-def test_roots_that_are_no_certificates_are_refused(authority: Authority, roots: bytes) -> None:
+def test_invalid_root_certificates_are_refused(authority: Authority, roots: bytes) -> None:
     with pytest.raises(Invalid, match="no root certificates"):
         timestamp.check(authority.stamp(NOTE), NOTE, roots)
 
 
-def test_roots_are_read_up_to_their_limit(authority: Authority) -> None:
+def test_root_certificates_size_is_limited(authority: Authority) -> None:
     token = authority.stamp(NOTE)
     filled = authority.root() + b"\n" * (limits.TIMESTAMP_ROOTS_BYTES_MAX - len(authority.root()))
 
@@ -304,14 +302,14 @@ def test_a_server_that_gives_no_timestamp_is_unavailable(answer: Answer, told: s
     assert "?x=1" not in str(raised.value)
 
 
-def test_the_answer_to_another_question_is_not_kept(authority: Authority) -> None:
+def test_response_to_another_request_is_refused(authority: Authority) -> None:
     with serving(answering(authority.stamp(NOTE))) as (url, _), pytest.raises(Unavailable, match="another question"):
         timestamp.request_timestamp(url, NOTE)
     with serving(answering(authority.stamp(OTHER_NOTE))) as (url, _), pytest.raises(Unavailable, match="another note"):
         timestamp.request_timestamp(url, NOTE)
 
 
-def test_a_server_that_is_not_there_is_unavailable() -> None:
+def test_unreachable_server_is_unavailable() -> None:
     with serving(answering(b"")) as (url, _):
         pass
 
@@ -334,14 +332,14 @@ def test_a_server_that_is_not_there_is_unavailable() -> None:
     ],
     ids=range(9),
 )
-def test_a_url_that_cannot_be_asked_is_invalid_and_not_repeated(url: str) -> None:
+def test_invalid_url_is_refused_and_not_echoed(url: str) -> None:
     with pytest.raises(Invalid) as raised:
         timestamp.request_timestamp(url, NOTE)
 
     assert "secret" not in str(raised.value)
 
 
-def test_two_questions_are_never_the_same() -> None:
+def test_requests_are_unique() -> None:
     assert timestamp.request(NOTE) != timestamp.request(NOTE)
 
 
@@ -350,7 +348,7 @@ def test_an_empty_note_is_not_stamped() -> None:
         timestamp.request(b"")
 
 
-def test_without_the_extra_it_says_what_to_install() -> None:
+def test_missing_extra_gives_an_install_hint() -> None:
     script = (
         "import sys; sys.modules['rfc3161_client'] = None\n"
         "from cortex.errors import Unavailable\n"
@@ -367,7 +365,7 @@ def test_without_the_extra_it_says_what_to_install() -> None:
     assert (f"{timestamp.INSTALL_HINT}\n" * 2, "") == (done.stdout, done.stderr)
 
 
-def test_a_timestamp_granted_with_changes_is_kept_as_it_came_and_verified(authority: Authority) -> None:
+def test_token_granted_with_modifications_is_stored_and_verified(authority: Authority) -> None:
     granted, changed = bytes.fromhex("3003020100"), bytes.fromhex("3003020101")
 
     with serving(lambda question: answering(authority.answer(question).replace(granted, changed, 1))(b"")) as (url, _):

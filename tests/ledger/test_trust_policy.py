@@ -1,4 +1,4 @@
-"""Trust files as a witness reads them: the logs they name, the lines it passes over, and what it refuses."""
+"""How a witness parses trust files: log lines, ignored lines and errors."""
 
 from contextlib import suppress
 
@@ -18,7 +18,7 @@ LOG_LINE = f"log {LOG.vkey}"
 WITNESS = WitnessSigner("X1.example", bytes([10]) * 32).vkey
 
 
-def test_a_node_may_sign_two_logs_with_one_key_but_no_log_twice() -> None:
+def test_logs_may_share_a_key_but_not_be_listed_twice() -> None:
     other = Signer("example.org/other", LOG.seed)
 
     logs = trust_file.parse_logs(f"{LOG_LINE}\nlog {other.vkey} https://example.org/\n")
@@ -28,7 +28,7 @@ def test_a_node_may_sign_two_logs_with_one_key_but_no_log_twice() -> None:
         trust_file.parse_logs(f"{LOG_LINE}\n{LOG_LINE}\n")
 
 
-def test_the_other_lines_of_a_verifiers_trust_file_are_passed_over() -> None:
+def test_verifier_only_lines_are_ignored() -> None:
     lines = [f"genesis {'ab' * 32}", f"witness w {WITNESS}", "group all any w", "quorum all", "threshold 1"]
 
     logs = trust_file.parse_logs("\n".join([LOG_LINE, *lines, ""]))
@@ -36,7 +36,7 @@ def test_the_other_lines_of_a_verifiers_trust_file_are_passed_over() -> None:
     assert [(ORIGIN, LOG.vkey)] == [(log.name, log.vkey) for log in logs]
 
 
-def test_blanks_and_comments_are_read() -> None:
+def test_blank_lines_and_comments_are_allowed() -> None:
     logs = trust_file.parse_logs(f"# é\n\n \t \n\t{LOG_LINE} \thttps://log.example/ \n  # {LOG_LINE}\n")
 
     assert [(ORIGIN, LOG.vkey)] == [(log.name, log.vkey) for log in logs]
@@ -58,7 +58,7 @@ def test_blanks_and_comments_are_read() -> None:
         ("#" * (limits.TRUST_FILE_BYTES_MAX + 1), "characters"),
     ],
 )
-def test_a_file_that_says_anything_else_is_refused_with_its_line(text: str, said: str) -> None:
+def test_invalid_line_is_refused_with_its_number(text: str, said: str) -> None:
     with pytest.raises(Invalid) as refused:
         trust_file.parse_logs(text)
 
@@ -66,7 +66,7 @@ def test_a_file_that_says_anything_else_is_refused_with_its_line(text: str, said
     assert refused.value.hint
 
 
-def test_there_is_room_for_as_many_logs_as_the_limit_says() -> None:
+def test_number_of_logs_is_limited() -> None:
     def keys(count: int) -> str:
         return "".join(f"log {Signer(ORIGIN, n.to_bytes(32)).vkey}\n" for n in range(count))
 
@@ -76,6 +76,6 @@ def test_there_is_room_for_as_many_logs_as_the_limit_says() -> None:
 
 
 @given(st.text(st.sampled_from("logquruminesthdy wp\n#+=\tA1aX-")) | st.text())
-def test_any_text_is_a_trust_file_or_invalid(text: str) -> None:
+def test_arbitrary_text_parses_or_raises_invalid(text: str) -> None:
     with suppress(Invalid):
         assert [] == [log for log in trust_file.parse_logs(text) if not log.name]

@@ -1,4 +1,4 @@
-"""Witnesses seen from the log: what files and repositories keep and refuse, and what is made of HTTP answers."""
+"""The log's clients for file, git and HTTP witnesses."""
 
 import json
 import os
@@ -63,9 +63,7 @@ def test_a_witness_remembers_the_last_note_of_each_log(target: WitnessTarget) ->
 @pytest.mark.parametrize(
     ("size", "forked_at", "code"), [(7, None, "ROLLBACK"), (8, 6, "SPLIT_VIEW"), (12, 6, "HISTORY_REWRITTEN")]
 )
-def test_another_history_is_refused_and_not_kept(
-    target: WitnessTarget, size: int, forked_at: int | None, code: str
-) -> None:
+def test_conflicting_history_is_refused(target: WitnessTarget, size: int, forked_at: int | None, code: str) -> None:
     take(target, 8)
 
     with pytest.raises(Conflict, match=code):
@@ -75,13 +73,13 @@ def test_another_history_is_refused_and_not_kept(
     take(target, 9)
 
 
-def test_what_is_no_checkpoint_is_not_kept(target: WitnessTarget) -> None:
+def test_invalid_checkpoint_is_not_stored(target: WitnessTarget) -> None:
     with pytest.raises(Corrupt):
         client.submit(target, "any text\n", lambda _: [])
     assert None is client.last_note(target, ORIGIN)
 
 
-def test_of_many_at_once_the_largest_stays(target: WitnessTarget) -> None:
+def test_largest_concurrent_checkpoint_wins(target: WitnessTarget) -> None:
     def attempt(size: int) -> bool:
         try:
             take(target, size)
@@ -111,7 +109,7 @@ def notes(tmp_path: Path) -> Path:
     return path
 
 
-def test_a_file_holds_json_lines_that_only_its_owner_reads(notes: Path) -> None:
+def test_witness_file_is_private_json_lines(notes: Path) -> None:
     lines = [json.loads(line) for line in notes.read_text().splitlines()]
 
     assert [{"note": LOG.note(3)}, {"note": LOG.note(5)}] == lines
@@ -119,7 +117,7 @@ def test_a_file_holds_json_lines_that_only_its_owner_reads(notes: Path) -> None:
         assert 0o600 == stat.S_IMODE(notes.stat().st_mode)
 
 
-def test_a_line_that_was_cut_off_is_passed_over_and_then_replaced(notes: Path) -> None:
+def test_truncated_line_is_ignored_and_replaced(notes: Path) -> None:
     whole = notes.read_bytes()
     target = client.parse_target(f"file:{notes}")
     take(target, 9)
@@ -132,7 +130,7 @@ def test_a_line_that_was_cut_off_is_passed_over_and_then_replaced(notes: Path) -
         assert whole + line == notes.read_bytes()
 
 
-def test_a_damaged_line_is_said_and_nothing_is_added(notes: Path) -> None:
+def test_damaged_line_is_reported_and_blocks_appends(notes: Path) -> None:
     target = client.parse_target(f"file:{notes}")
     for damage in (
         b"junk\n",
@@ -168,7 +166,7 @@ def test_the_last_note_is_found_behind_many_of_other_logs(notes: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs pipes and links of POSIX")
-def test_a_place_that_is_no_file_is_refused(tmp_path: Path) -> None:
+def test_path_that_is_not_a_file_is_refused(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "circle").symlink_to(tmp_path / "circle")
     for place in (tmp_path, tmp_path / "pipe", tmp_path / "circle", tmp_path / "none" / "notes", Path("/dev/null")):
@@ -205,7 +203,7 @@ except Unavailable as error:
     assert before == notes.read_bytes()
 
 
-def test_a_file_over_the_limit_takes_no_more(notes: Path) -> None:
+def test_file_over_the_size_limit_refuses_notes(notes: Path) -> None:
     os.truncate(notes, file_witness.WITNESS_FILE_BYTES_MAX + 1)
 
     with pytest.raises(Unavailable, match="more than"):
@@ -237,7 +235,7 @@ def repository(tmp_path: Path) -> Path:
     return path
 
 
-def test_a_commit_holds_the_note_and_all_that_was_there_and_runs_nothing(repository: Path, tmp_path: Path) -> None:
+def test_commit_adds_the_note_keeps_other_files_and_runs_no_hooks(repository: Path, tmp_path: Path) -> None:
     take(client.parse_target(f"git:{repository}"), 5)
 
     names = git(repository, "ls-tree", "-r", "--name-only", "HEAD").split()
@@ -252,7 +250,7 @@ def test_a_commit_holds_the_note_and_all_that_was_there_and_runs_nothing(reposit
     assert set() == {path.name for path in tmp_path.glob("ran-*")} - {"ran-clean"}
 
 
-def test_the_work_tree_goes_along_so_that_the_next_commit_undoes_nothing(repository: Path) -> None:
+def test_work_tree_is_updated_with_the_commit(repository: Path) -> None:
     target = client.parse_target(f"git:{repository}")
     (repository / "README").write_text("changed\n")
     git(repository, "-c", "filter.trick.clean=cat", "-c", "core.hooksPath=/dev/null", "add", "README")
@@ -266,7 +264,7 @@ def test_the_work_tree_goes_along_so_that_the_next_commit_undoes_nothing(reposit
     assert LOG.note(5) == client.last_note(target, ORIGIN)
 
 
-def test_a_work_tree_that_was_left_behind_is_mended_by_the_next(repository: Path) -> None:
+def test_outdated_work_tree_is_repaired_by_the_next_commit(repository: Path) -> None:
     target = client.parse_target(f"git:{repository}")
     take(target, 5)
     file = next((repository / "checkpoints").iterdir())
@@ -278,7 +276,7 @@ def test_a_work_tree_that_was_left_behind_is_mended_by_the_next(repository: Path
     assert "2" == git(repository, "rev-list", "--count", "HEAD")
 
 
-def test_what_a_process_that_was_killed_left_behind_is_in_nobodys_way(repository: Path) -> None:
+def test_leftovers_of_a_killed_process_do_not_block_commits(repository: Path) -> None:
     for name in ("cortex-witness.lock", "cortex-witness.lock.index", "cortex-witness.lock.index.lock"):
         (repository / ".git" / name).write_text("junk")
 
@@ -287,7 +285,7 @@ def test_what_a_process_that_was_killed_left_behind_is_in_nobodys_way(repository
     assert "2" == git(repository, "rev-list", "--count", "HEAD")
 
 
-def test_the_variables_of_a_hook_do_not_lead_elsewhere(
+def test_git_hook_environment_variables_are_ignored(
     repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     git(tmp_path, "init", "-q", "elsewhere")
@@ -300,7 +298,7 @@ def test_the_variables_of_a_hook_do_not_lead_elsewhere(
     assert "2" == git(repository, "rev-list", "--count", "HEAD")
 
 
-def test_a_folder_inside_a_repository_or_none_is_refused(repository: Path, tmp_path: Path) -> None:
+def test_path_that_is_not_a_repository_root_is_refused(repository: Path, tmp_path: Path) -> None:
     (repository / "inside").mkdir()
     (tmp_path / "plain").mkdir()
 
@@ -355,7 +353,7 @@ def line(note: str, signer: WitnessSigner = WITNESS) -> bytes:
     return cosignature.cosign(note, signer, 1_000).encode()
 
 
-def test_a_witness_is_first_asked_for_its_size_and_then_with_the_proof_from_there() -> None:
+def test_client_learns_the_witness_size_then_sends_a_proof() -> None:
     asked: list[tuple[str, bytes]] = []
 
     def answer(path: str, body: bytes) -> tuple[int, bytes]:
@@ -408,14 +406,14 @@ NAMED_ALIKE = WitnessSigner(WITNESS.name, b"\x08" * 32)
         (299, b"", Unavailable, "299"),
     ],
 )
-def test_an_answer_that_is_no_cosignature_is_an_error(
+def test_response_without_a_cosignature_is_an_error(
     status: int, body: bytes, kind: type[CortexError], said: str
 ) -> None:
     with answering(lambda *_: (status, body)) as target, pytest.raises(kind, match=said):
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
 
-def test_a_proof_that_the_witness_refuses_means_another_history() -> None:
+def test_refused_proof_is_reported_as_conflicting_history() -> None:
     def answer(_: str, body: bytes) -> tuple[int, bytes]:
         return (409, b"5\n") if body.startswith(b"old 0\n") else (422, b"no")
 
@@ -423,7 +421,7 @@ def test_a_proof_that_the_witness_refuses_means_another_history() -> None:
         client.submit(target, LOG.note(9), LOG.proof_to(9))
 
 
-def test_a_witness_whose_size_never_settles_is_given_up() -> None:
+def test_client_gives_up_if_the_witness_size_keeps_changing() -> None:
     asked = iter(range(1, 100))
 
     with answering(lambda *_: (409, b"%d\n" % next(asked))) as target, pytest.raises(Unavailable, match="others too"):
@@ -432,14 +430,14 @@ def test_a_witness_whose_size_never_settles_is_given_up() -> None:
     assert client.WITNESS_ATTEMPTS_MAX + 1 == next(asked)
 
 
-def test_a_line_that_the_note_had_does_not_speak_for_the_answer() -> None:
+def test_existing_cosignature_does_not_validate_the_response() -> None:
     note = LOG.note(9) + line(LOG.note(9)).decode()
 
     with answering(lambda *_: (200, line(LOG.note(8)))) as target, pytest.raises(Corrupt, match="bad signature"):
         client.submit(target, note, LOG.proof_to(9))
 
 
-def test_a_slow_answer_is_given_up_in_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_response_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     done, answered = threading.Event(), threading.Event()
     monkeypatch.setattr(client, "WITNESS_TIMEOUT_MS", 200)
 
@@ -457,7 +455,7 @@ def test_a_slow_answer_is_given_up_in_time(monkeypatch: pytest.MonkeyPatch) -> N
     assert given_up
 
 
-def test_a_witness_that_is_not_there_is_unavailable() -> None:
+def test_unreachable_witness_is_unavailable() -> None:
     with answering(lambda *_: (200, b"")) as target:
         pass
 
@@ -475,7 +473,7 @@ def test_a_witness_that_is_not_there_is_unavailable() -> None:
         f"http://{'w' * limits.ENDPOINT_URL_CHARS_MAX} {WITNESS.vkey}",
     ],
 )  # fmt: skip
-def test_a_text_that_names_no_witness_is_invalid(text: str) -> None:
+def test_invalid_witness_target_is_refused(text: str) -> None:
     with pytest.raises(Invalid):
         client.parse_target(text)
 

@@ -1,4 +1,4 @@
-"""A large batch is written table by table, and leaves what small batches leave."""
+"""Large batches are written table by table, with the same result as small batches."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""Searching dialogues: a named speaker is a prior and not a subject, and questions, length and dates count."""
+"""Dialogue search: ranking by named speaker, question form, length and date."""
 
 from collections.abc import Sequence
 
@@ -40,7 +40,7 @@ def scores(memory, question):
     return {hit.fact.content: hit.score for hit in memory.call(SearchFacts(query=question)).hits}
 
 
-def test_a_question_is_embedded_without_the_speakers_that_it_names(memory):
+def test_speaker_names_are_removed_from_the_embedded_query(memory):
     names = ["Ana", "Will", "Ben Okafor", "user", "Ольга", "田中", "C++ (bot)", "Four words are prose"]
     say(memory, *(f"{name}: {said}" for name in names for said in ("hello", "bye")), "Zoe: only once")
     subjects = {
@@ -60,7 +60,7 @@ def test_a_question_is_embedded_without_the_speakers_that_it_names(memory):
     assert unchanged == [embedded(memory, question) for question in unchanged]
 
 
-def test_speakers_are_those_of_the_searched_projects_now(memory):
+def test_only_current_speakers_of_searched_projects_count(memory):
     first, _ = say(memory, "Ana: hello", "Ana: bye", project="other")
     say(memory, "Ben: hello", "Ben: bye")
 
@@ -77,7 +77,7 @@ def test_a_forgotten_speaker_is_not_left_in_the_file(memory):
     assert b"Quintessa" not in memory.path.read_bytes()
 
 
-def test_what_the_named_speaker_said_comes_before_what_was_said_to_her(memory):
+def test_turns_by_the_named_speaker_outrank_turns_addressed_to_them(memory):
     say(memory, "Ben: Ana I bought a boat", "Ana: nice", thread="one")
     say(memory, "Ana: Ben I bought a boat", "Ben: nice", thread="two")
     say(memory, *(f"{name}: small talk {number}" for number in range(5) for name in ("Ana", "Ben")))
@@ -88,7 +88,7 @@ def test_what_the_named_speaker_said_comes_before_what_was_said_to_her(memory):
         assert "boat" in first
 
 
-def test_a_turn_that_asks_counts_less_than_one_that_says_the_same(memory):
+def test_question_turn_scores_below_an_equal_statement(memory):
     say(memory, "Ana: the boat is blue?", "Ben: well", thread="one")
     say(memory, "Ana: the boat is blue.", "Ben: well", thread="two")
 
@@ -97,7 +97,7 @@ def test_a_turn_that_asks_counts_less_than_one_that_says_the_same(memory):
     assert pytest.approx(0.17, abs=1e-5) == found["Ana: the boat is blue."] - found["Ana: the boat is blue?"]
 
 
-def test_a_fact_about_the_named_speaker_keeps_up_with_her_turns(memory):
+def test_fact_about_the_named_speaker_gets_the_speaker_boost(memory):
     memory.store("Ana is allergic to nuts")
     say(memory, "Ana: hello", "Ben: good morning", "Ana: lovely weather", "Ben: indeed")
 
@@ -112,7 +112,7 @@ def test_turns_of_the_named_month_or_just_after_it_come_first(memory):
     assert days == {when: memory.call(SearchFacts(query=f"camping in {when}")).hits[0].fact.thread for when in days}
 
 
-def test_months_are_told_from_words_and_people():
+def test_months_are_distinguished_from_other_words_and_names():
     assert [Month(5, 2023)] == find_months("on May 8, 2023") == find_months("8 May, 2023") == find_months("2023年5月")
     assert [Month(3, None)] == find_months("was war im März") == find_months("in march")
     assert [] == find_months("May I see the protest march") == find_months("what did June say", names=["June"])

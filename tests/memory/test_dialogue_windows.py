@@ -1,4 +1,4 @@
-"""Windows over dialogues: kept up with every change, they are what they would be if made anew."""
+"""Incrementally updated dialogue windows equal a full rebuild."""
 
 import itertools
 import tempfile
@@ -188,7 +188,7 @@ def explained(memory: Memory, query: str, fact_id: str, **request: Any) -> list[
     return next(hit.explain for hit in result.hits if hit.fact.id == fact_id)
 
 
-def test_a_turn_is_found_by_the_words_and_the_meaning_of_its_neighbours(memory: Memory) -> None:
+def test_turn_is_found_by_its_neighbours_in_both_search_modes(memory: Memory) -> None:
     _, answer, _ = say(memory, "shall we take the boat or the car?", "yes, the blue one", "good")
     embed(memory)
 
@@ -199,7 +199,7 @@ def test_a_turn_is_found_by_the_words_and_the_meaning_of_its_neighbours(memory: 
     assert "yes, the blue one" in by_meaning
 
 
-def test_four_lists_find_a_turn_of_a_dialogue(memory: Memory) -> None:
+def test_turn_appears_in_all_four_result_lists(memory: Memory) -> None:
     first, *_ = say(memory, "shall we take the boat?", "yes", "good")
     embed(memory)
 
@@ -216,7 +216,7 @@ def test_a_fact_outside_of_any_dialogue_can_come_first(memory: Memory) -> None:
     assert ("the invoices go out on the 3rd", 1.0) == (result.hits[0].fact.content, result.hits[0].score)
 
 
-def test_a_fact_beside_a_short_dialogue_is_not_lifted_by_other_counts_of_words(memory: Memory) -> None:
+def test_standalone_fact_gets_no_window_score(memory: Memory) -> None:
     say(memory, "we moved the analytics database", "and who owns it?", "Maria does.")
     memory.store("The staging database is wiped every Sunday night", project="work")
     memory.store("Lunch is at noon", project="work")
@@ -229,7 +229,7 @@ def test_a_fact_beside_a_short_dialogue_is_not_lifted_by_other_counts_of_words(m
     assert "text-window" not in {one.list for one in staging.explain}
 
 
-def test_what_was_revised_away_is_in_no_neighbours_window(memory: Memory) -> None:
+def test_revised_text_leaves_neighbouring_windows(memory: Memory) -> None:
     question, answer = say(memory, "shall we take the zeppelin?", "yes")
     embed(memory)
     memory.call(ReviseFact(id=question, content="shall we take the boat?"))
@@ -242,7 +242,7 @@ def test_what_was_revised_away_is_in_no_neighbours_window(memory: Memory) -> Non
 
 
 @pytest.mark.parametrize("length", [30, 80, 160, 400])
-def test_turns_of_many_equal_words_leave_nothing_in_the_index_when_they_change(memory: Memory, length: int) -> None:
+def test_changed_repetitive_turns_leave_no_stale_index_rows(memory: Memory, length: int) -> None:
     new = [
         NewFact(content=f"turn {n} " + "word " * length, thread="talk", seq=seq)
         for n, seq in enumerate([3, 1, 2, 0, 4])

@@ -1,4 +1,4 @@
-"""Finding entities and relations in a text: what is found, and what is not taken for a name."""
+"""Extraction of entities and relations from text."""
 
 import json
 import sys
@@ -69,7 +69,7 @@ def triples(found: Extracted) -> list[tuple[str, str, str]]:
         ("we take Redis/Memcached here", [("Redis", "name"), ("Memcached", "name")]),
     ],
 )  # fmt: skip
-def test_an_entity_is_known_by_its_form(content: str, expected: list[Any]) -> None:
+def test_entities_are_recognised_by_their_form(content: str, expected: list[Any]) -> None:
     found = entities(content)
 
     assert expected == [entity if isinstance(expected[0], tuple) else entity[0] for entity in found]
@@ -95,13 +95,13 @@ def test_an_entity_is_known_by_its_form(content: str, expected: list[Any]) -> No
         "Vitamin C and plan B",
     ],
 )
-def test_what_may_be_a_common_word_is_no_entity(content: str) -> None:
+def test_possible_common_words_are_not_entities(content: str) -> None:
     found = [name for name in names(content) if name != "Vitamin C"]
 
     assert [] == found
 
 
-def test_a_word_that_begins_a_sentence_is_a_name_when_it_is_one_elsewhere_in_the_fact() -> None:
+def test_sentence_initial_word_is_a_name_only_if_used_as_one_elsewhere() -> None:
     assert ["Kafka"] == names("Kafka is slow. That is why we left Kafka.")
     assert [] == names("Caching is slow. That is why we left caching.")
 
@@ -128,7 +128,7 @@ def test_opening_words_and_numbers_are_no_names(content: str, expected: list[str
     assert expected == names(content)
 
 
-def test_a_first_name_stands_for_the_full_name_in_the_same_fact() -> None:
+def test_first_name_resolves_to_the_full_name_in_the_same_fact() -> None:
     assert ["Anna Berger", "Rome"] == names("We met Anna Berger, and Anna went to Rome")
 
 
@@ -153,7 +153,7 @@ def test_words_between_two_entities_relate_them(content: str, expected: tuple[st
     assert [expected] == relations(content)
 
 
-def test_what_is_said_of_several_is_said_of_each() -> None:
+def test_relation_applies_to_each_item_of_a_list() -> None:
     expected = [("Alice", "works_on", "Apollo"), ("Bob", "works_on", "Apollo")]
     assert expected == relations("Alice and Bob work on Apollo")
     expected = [("Apollo", "depends_on", name) for name in ("Docker", "Kubernetes", "Helm")]
@@ -175,11 +175,11 @@ def test_what_is_said_of_several_is_said_of_each() -> None:
         "Alice used it in 2026-03-03",
     ],
 )
-def test_what_is_asked_denied_or_said_of_something_else_is_no_relation(content: str) -> None:
+def test_questions_negations_and_other_subjects_give_no_relation(content: str) -> None:
     assert [] == relations(content)
 
 
-def test_user_password_and_query_of_an_address_are_left_out() -> None:
+def test_url_credentials_and_query_are_removed() -> None:
     found = names("at https://ann:secret@example.com/a?token=secret#secret and postgres://u:secret@db.local/x")
 
     assert ["https://example.com/a", "postgres://db.local/x"] == found
@@ -201,7 +201,7 @@ def test_callers_state_entities_and_relations_in_meta() -> None:
     assert [("ann", "uses", "the blue one")] == relations("as agreed", **meta)
 
 
-def test_relations_of_imported_memories_are_stated() -> None:
+def test_relations_are_read_from_imported_metadata() -> None:
     meta = {"relation": {"from": "ann", "type": "sings_with", "to": "ben"}}
 
     assert [("ann", "sings_with", "ben")] == relations("ann sings_with ben", **meta)
@@ -235,7 +235,7 @@ def test_names_that_differ_in_case_and_width_are_one_entity() -> None:
 @example("Alice\u202e works at \x00Acme \ud83d", ["\u200b"])
 @example("``` `x` `` ` (a) ((b)) [c](d) e-mail: ::: ... --- @ @@ / // \\ :// = == #", [])
 @example("3 March 2026 March March 5, March 5 2026", [])
-def test_any_text_is_read_and_what_is_found_is_a_printable_line_within_limits(content: str, tags: list[str]) -> None:
+def test_any_text_yields_printable_names_within_limits(content: str, tags: list[str]) -> None:
     found = extract(content, tags, None)
 
     assert len(found.mentions) <= graph_extract.ENTITIES_PER_FACT_MAX

@@ -1,4 +1,4 @@
-"""Reading the graph: neighbourhoods and shortest paths, of what is visible from a point of view."""
+"""Graph neighbourhoods and shortest paths, limited to the facts visible in a time view."""
 
 import asyncio
 import itertools
@@ -53,14 +53,14 @@ def hops(found: Subgraph) -> dict[str, int]:
     return {node.name: node.hops for node in found.nodes}
 
 
-def test_depth_says_how_far_is_looked(memory: Memory) -> None:
+def test_depth_limits_the_neighbourhood(memory: Memory) -> None:
     join(memory, itertools.pairwise("abcde"))
 
     assert {"a": 0, "b": 1} == hops(around(memory, "a"))
     assert {"a": 0, "b": 1, "c": 2, "d": 3} == hops(around(memory, "a", depth=3))
 
 
-def test_a_stated_relation_is_shown_in_place_of_being_mentioned_together(memory: Memory) -> None:
+def test_explicit_relation_replaces_the_co_mention_edge(memory: Memory) -> None:
     fact = memory.store("then Redis replaced Memcached at last, and Kafka came")
 
     found = around(memory, "redis").edges
@@ -73,7 +73,7 @@ def test_a_stated_relation_is_shown_in_place_of_being_mentioned_together(memory:
     assert sorted(expected) == sorted((e.subject, e.predicate, e.object, e.weight, e.evidence) for e in found)
 
 
-def test_the_strongest_neighbours_are_shown_and_what_is_left_out_is_said(memory: Memory) -> None:
+def test_strongest_neighbours_are_shown_and_truncation_is_flagged(memory: Memory) -> None:
     for name in "bcd":
         for count in range("bcd".index(name) + 1):
             memory.store(f"as agreed {name} {count}", tags=["a", name])
@@ -85,7 +85,7 @@ def test_the_strongest_neighbours_are_shown_and_what_is_left_out_is_said(memory:
     assert not around(memory, "a", limit=4).more
 
 
-def test_evidence_is_the_last_facts(memory: Memory) -> None:
+def test_evidence_lists_the_latest_facts(memory: Memory) -> None:
     ids = [memory.store(f"as agreed {count}", tags=["a", "b"]).id for count in range(5)]
 
     (edge,) = around(memory, "a").edges
@@ -101,7 +101,7 @@ def test_entities_far_apart_in_a_long_fact_are_not_mentioned_together(memory: Me
     assert {*names} == {*hops(around(memory, names[1]))}
 
 
-def test_what_is_not_true_at_the_time_joins_nothing(memory: Memory) -> None:
+def test_fact_outside_its_valid_time_gives_no_edge(memory: Memory) -> None:
     join(memory, [("a", "b")], valid_until="2026-06-01T00:00:00Z", valid_from="2026-01-01T00:00:00Z")
     join(memory, [("a", "c")], valid_from="2026-06-01T00:00:00Z")
 
@@ -110,7 +110,7 @@ def test_what_is_not_true_at_the_time_joins_nothing(memory: Memory) -> None:
     assert {"a": 0} == hops(around(memory, "a", TimeView(as_of="2025-07-01T00:00:00.000000Z")))
 
 
-def test_what_a_newer_value_of_its_slot_took_the_place_of_joins_nothing(memory: Memory) -> None:
+def test_superseded_fact_gives_no_edge(memory: Memory) -> None:
     memory.store("as agreed 1", tags=["a", "b"], key="k")
     memory.clock.advance(days=1)
     memory.store("as agreed 2", tags=["a", "c"], key="k")
@@ -118,7 +118,7 @@ def test_what_a_newer_value_of_its_slot_took_the_place_of_joins_nothing(memory: 
     assert {"a": 0, "c": 1} == hops(around(memory, "a", TimeView(as_of=memory.clock.at)))
 
 
-def test_of_the_past_belief_only_what_is_believed_still_is_shown(memory: Memory) -> None:
+def test_past_view_shows_only_revisions_that_are_still_current(memory: Memory) -> None:
     join(memory, [("a", "b")])
     then = memory.clock.at
     memory.clock.advance(days=1)
@@ -139,7 +139,7 @@ def test_a_path_is_a_shortest_one_with_evidence_for_each_step(memory: Memory) ->
     assert found.complete
 
 
-def test_a_path_is_no_longer_than_asked_for(memory: Memory) -> None:
+def test_path_length_is_limited(memory: Memory) -> None:
     join(memory, itertools.pairwise("abcdef"))
 
     assert [] == path(memory, "a", "f", hops=4).nodes
@@ -147,7 +147,7 @@ def test_a_path_is_no_longer_than_asked_for(memory: Memory) -> None:
     assert ["a"] == [node.name for node in path(memory, "a", "a").nodes]
 
 
-def test_a_path_goes_round_what_is_not_visible(memory: Memory) -> None:
+def test_path_avoids_invisible_edges(memory: Memory) -> None:
     hidden = "2099-01-01T00:00:00Z"
     for name in map(str, range(40)):
         join(memory, [("start", name)])
@@ -160,7 +160,7 @@ def test_a_path_goes_round_what_is_not_visible(memory: Memory) -> None:
     assert ["start", "39", "y", "end"] == [node.name for node in found.nodes]
 
 
-def test_a_search_that_reads_too_much_says_that_it_gave_up(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_path_search_over_its_budget_is_marked_incomplete(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     join(memory, [*itertools.pairwise("abcd"), *(("a", f"x{n}") for n in range(9))])
     monkeypatch.setattr(traversal, "PATH_LINKS_MAX", 5)
 
@@ -175,7 +175,7 @@ pairs = st.tuples(names, names).filter(lambda pair: pair[0] != pair[1])
 
 @settings(max_examples=examples(10, 40))
 @given(st.lists(st.tuples(pairs, st.booleans()), min_size=1, max_size=14, unique_by=lambda edge: edge[0]), names, names)
-def test_paths_and_neighbourhoods_are_those_of_the_visible_edges(
+def test_paths_and_neighbourhoods_use_exactly_the_visible_edges(
     edges: list[tuple[tuple[str, str], bool]], start: str, end: str
 ) -> None:
     with tempfile.TemporaryDirectory() as folder, Memory(Path(folder) / "memory.db", Path(folder), Clock()) as memory:

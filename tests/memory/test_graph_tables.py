@@ -1,4 +1,4 @@
-"""The tables of the graph: what is derived bit by bit equals what is made anew, and nothing stays of what went."""
+"""Graph tables: incremental updates equal a rebuild, and removed facts leave no rows."""
 
 import asyncio
 import tempfile
@@ -96,7 +96,7 @@ steps = st.lists(
 @example(
     [("store", "Alice works at Acme", [], None, "work"), ("derive",), ("forget", 0), ("store", "Bob", [], None, "work")]
 )
-def test_what_is_derived_bit_by_bit_equals_what_is_made_anew(steps: list[Any]) -> None:
+def test_incremental_graph_equals_a_rebuild(steps: list[Any]) -> None:
     with tempfile.TemporaryDirectory() as folder, Memory(Path(folder) / "memory.db", Path(folder), Clock()) as memory:
         kept: list[str] = []
         for step in steps:
@@ -139,7 +139,7 @@ def test_deriving_twice_changes_nothing(memory: Memory) -> None:
     assert found == read(memory)
 
 
-def test_a_name_is_shown_as_most_facts_write_it_and_by_the_most_telling_kind(memory: Memory) -> None:
+def test_entity_uses_the_commonest_spelling_and_most_specific_kind(memory: Memory) -> None:
     for number in range(2):
         memory.store(f"then Redis came {number}")
     memory.store("and `redis` too")
@@ -169,7 +169,7 @@ def test_the_same_name_in_two_projects_is_two_entities(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("end", [RetractFact, ForgetFact])
-def test_an_entity_that_nothing_mentions_any_more_is_gone(memory: Memory, end: Any) -> None:
+def test_entity_without_mentions_is_removed(memory: Memory, end: Any) -> None:
     first = memory.store("Alice works at Acme")
     memory.store("then Alice came again")
     settled(memory)
@@ -180,7 +180,7 @@ def test_an_entity_that_nothing_mentions_any_more_is_gone(memory: Memory, end: A
     assert {"alice"} == {row[2] for row in read(memory)}
 
 
-def test_a_fact_that_went_before_its_entities_were_derived_leaves_none(memory: Memory) -> None:
+def test_fact_removed_before_extraction_leaves_no_entities(memory: Memory) -> None:
     fact = memory.store("Alice works at Acme")
     memory.call(ForgetFact(id=fact.id))
 

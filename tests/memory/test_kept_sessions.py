@@ -1,4 +1,4 @@
-"""Sessions that hooks kept, beside the facts: they crowd nothing out, and are found when somebody asks what was done."""
+"""Agent sessions stored by hooks do not crowd out facts, and are found by queries about past work."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -49,7 +49,7 @@ def first(memory: Memory, question: str) -> str:
 
 
 @pytest.mark.parametrize("older", [False, True])
-def test_the_right_fact_is_first_as_often_after_fifty_sessions(memory: Memory, older: bool) -> None:
+def test_fifty_sessions_do_not_lower_fact_ranking(memory: Memory, older: bool) -> None:
     right = [fact for question, fact, _, _ in SUBJECTS if first(memory, question) == fact]
     assert len(right) >= 9
 
@@ -74,7 +74,7 @@ def test_the_right_fact_is_first_as_often_after_fifty_sessions(memory: Memory, o
         ("tokens.py 昨天做了什么", "auth/tokens.py"),
     ],
 )
-def test_a_question_about_what_was_done_finds_the_session(memory: Memory, question: str, told: str) -> None:
+def test_query_about_past_work_finds_the_session(memory: Memory, question: str, told: str) -> None:
     keep_sessions(memory, older=False)
 
     hits = memory.call(SearchFacts(query=question)).hits[:3]
@@ -93,7 +93,7 @@ def test_a_fact_about_sessions_or_commits_stays_first(memory: Memory, question: 
     assert fact == first(memory, question)
 
 
-def test_sessions_do_not_make_the_words_of_their_subject_count_less(memory: Memory) -> None:
+def test_sessions_do_not_lower_term_weights(memory: Memory) -> None:
     memory.store("The office closes at night")
     question = "are invoices printed at night"
     assert "Invoices" in first(memory, question)
@@ -131,7 +131,7 @@ def test_without_a_subject_the_last_sessions_come_first(memory: Memory, question
     assert ["session 00000031", "session 00000030", "session 0000002f"] == [hit.fact.key for hit in hits[:3]]
 
 
-def test_what_was_done_yesterday_is_not_what_was_done_today(memory: Memory) -> None:
+def test_yesterday_and_today_find_different_sessions(memory: Memory) -> None:
     for day, what in enumerate(("Close the pool", "Open the pool late", "Drop the pool")):
         memory.store(f"Commits: {day:07x} {what}", type="episode", key=f"session {day}")
         memory.clock.advance(days=day < 2)
@@ -152,7 +152,7 @@ def test_a_session_comes_after_the_facts_and_by_its_type(memory: Memory) -> None
     assert sorted((hit.score for hit in found), reverse=True) == [hit.score for hit in found]
 
 
-def test_a_new_session_changes_an_answer_that_was_kept(memory: Memory) -> None:
+def test_new_session_invalidates_a_cached_result(memory: Memory) -> None:
     question = SearchFacts(query="what did we do last time")
     memory.store("Commits: 1 Close the pool", type="episode", key="session 1")
     memory.call(question)
@@ -163,13 +163,13 @@ def test_a_new_session_changes_an_answer_that_was_kept(memory: Memory) -> None:
     assert "session 2" == memory.call(question).hits[0].fact.key
 
 
-def test_what_a_person_keeps_as_an_episode_is_a_fact_like_others(memory: Memory) -> None:
+def test_manually_stored_episode_ranks_as_a_normal_fact(memory: Memory) -> None:
     memory.store("Ana moved the invoices of March by hand", type="episode")
 
     assert "Ana moved the invoices of March by hand" == first(memory, "invoices of March")
 
 
-def test_a_briefing_tells_the_last_session_that_did_something(memory: Memory) -> None:
+def test_briefing_shows_the_last_session_with_activity(memory: Memory) -> None:
     keep_sessions(memory, older=True)
     memory.store("Session in Codex. Asked: “hi”\nLast answer: “Hello!”", type="episode", key="session greeting")
 

@@ -1,4 +1,4 @@
-"""Revising and retracting: every revision stays, and nobody overwrites what they have not seen."""
+"""Revising and retracting: history is preserved, and concurrent changes are not lost."""
 
 from typing import Any
 
@@ -48,7 +48,7 @@ def fields(fact: Fact) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("name", FULL)
-def test_a_revision_changes_what_is_given_and_nothing_else(memory: Memory, name: str) -> None:
+def test_revision_changes_only_the_specified_fields(memory: Memory, name: str) -> None:
     fact = memory.call(StoreFact(**FULL))
 
     revised = memory.call(ReviseFact(**{"id": fact.id, name: OTHER[name]}))
@@ -67,21 +67,21 @@ def test_a_field_can_be_cleared(memory: Memory, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["content", "type", "confidence", "valid_from", "id", "project", "nonsense"])
-def test_what_every_fact_has_cannot_be_cleared(memory: Memory, name: str) -> None:
+def test_required_fields_cannot_be_cleared(memory: Memory, name: str) -> None:
     fact = memory.store("one")
 
     with pytest.raises(Invalid):
         memory.call(ReviseFact(id=fact.id, clear=[name]))
 
 
-def test_giving_and_clearing_the_same_field_is_refused(memory: Memory) -> None:
+def test_setting_and_clearing_the_same_field_is_refused(memory: Memory) -> None:
     fact = memory.store("one")
 
     with pytest.raises(Invalid, match="key"):
         memory.call(ReviseFact(id=fact.id, key="k", clear=["key"]))
 
 
-def test_a_revision_that_says_nothing_is_refused(memory: Memory) -> None:
+def test_empty_revision_is_refused(memory: Memory) -> None:
     fact = memory.store("one")
 
     with pytest.raises(Invalid, match="nothing to revise"):
@@ -123,7 +123,7 @@ def test_a_revision_is_found_by_its_new_words_only(memory: Memory) -> None:
     assert [2] == [fact.revision for fact in memory.call(ListFacts()).facts]
 
 
-def test_if_revision_refuses_what_was_decided_on_older_text(memory: Memory) -> None:
+def test_if_revision_refuses_a_stale_number(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(ReviseFact(id=fact.id, content="two", if_revision=1))
 
@@ -153,7 +153,7 @@ def test_concurrent_revisions_of_different_fields_lose_nothing(memory: Memory) -
     assert ("two", "k", ["t"]) == (shown.content, shown.key, shown.tags)
 
 
-def test_of_many_that_decided_on_the_same_revision_one_wins(memory: Memory) -> None:
+def test_one_concurrent_conditional_revision_wins(memory: Memory) -> None:
     fact = memory.store("one")
 
     done = memory.together([ReviseFact(id=fact.id, content=f"by {n}", if_revision=1) for n in range(10)])
@@ -213,7 +213,7 @@ def test_forgetting_erases_every_revision(memory: Memory) -> None:
     assert memory.call(VerifyLedger()).ok
 
 
-def test_a_bad_interval_is_refused_also_against_what_stays(memory: Memory) -> None:
+def test_interval_is_validated_against_unchanged_fields(memory: Memory) -> None:
     fact = memory.store("one", valid_from="2026-01-01T00:00:00Z", valid_until="2026-02-01T00:00:00Z")
 
     with pytest.raises(Invalid, match="valid_until"):
@@ -269,7 +269,7 @@ def test_any_fact_comes_back_exactly_and_stays_provable(tmp_path_factory: pytest
         assert memory.call(VerifyLedger()).ok
 
 
-def test_the_history_of_a_slot_that_was_emptied_is_empty(memory: Memory) -> None:
+def test_history_of_an_emptied_key_is_empty(memory: Memory) -> None:
     fact = memory.store("port is 1", key="port")
     memory.call(RetractFact(id=fact.id))
 
@@ -278,7 +278,7 @@ def test_the_history_of_a_slot_that_was_emptied_is_empty(memory: Memory) -> None
     assert (1, []) == (len(found.revisions), found.slot)
 
 
-def test_revising_to_what_is_there_makes_no_revision_and_still_checks_the_number(memory: Memory) -> None:
+def test_no_op_revision_still_checks_if_revision(memory: Memory) -> None:
     fact = memory.store("one")
 
     assert 1 == memory.call(ReviseFact(id=fact.id, content="one", if_revision=1)).revision

@@ -1,4 +1,4 @@
-"""Storing facts: what comes back, what counts as the same fact, and what is refused."""
+"""Storing facts: results, duplicate detection and validation."""
 
 from typing import Any
 
@@ -19,7 +19,7 @@ def ids(memory: Memory, **fields: Any) -> list[str]:
     return [fact.id for fact in memory.call(ListFacts(**fields)).facts]
 
 
-def test_a_stored_fact_is_shown_as_it_was_given(memory: Memory) -> None:
+def test_stored_fact_round_trips(memory: Memory) -> None:
     given = {
         "content": "Invoices are sent on the 3rd",
         "type": "decision",
@@ -43,7 +43,7 @@ def test_a_stored_fact_is_shown_as_it_was_given(memory: Memory) -> None:
     assert stored.duplicate is False
 
 
-def test_what_is_not_given_has_the_plainest_value(memory: Memory) -> None:
+def test_omitted_fields_get_defaults(memory: Memory) -> None:
     fact = memory.store("The build runs on Tuesdays")
 
     assert ("work", "knowledge", [], "stated") == (fact.project, fact.type, fact.tags, fact.confidence)
@@ -51,7 +51,7 @@ def test_what_is_not_given_has_the_plainest_value(memory: Memory) -> None:
     assert fact.recorded_at == fact.valid_from
 
 
-def test_a_tag_given_twice_is_kept_once(memory: Memory) -> None:
+def test_repeated_tag_is_stored_once(memory: Memory) -> None:
     fact = memory.store("one", tags=["b", "a", "b"])
 
     assert ["b", "a"] == fact.tags
@@ -78,7 +78,7 @@ def test_control_characters_in_content_are_kept_exactly(memory: Memory, content:
 # Ids
 
 
-def test_a_fact_is_found_by_its_whole_id_or_a_unique_part(memory: Memory) -> None:
+def test_fact_is_found_by_full_id_or_unique_part(memory: Memory) -> None:
     fact = memory.store("one")
 
     digits = fact.id.replace("-", "")
@@ -89,7 +89,7 @@ def test_a_fact_is_found_by_its_whole_id_or_a_unique_part(memory: Memory) -> Non
 @pytest.mark.parametrize(
     "name", ["abc", "", "   ", "zzzzzzzz", "12345g78", "../etc", "١٢٣٤٥٦٧٨", "%", "f" * 33, "----", LONE]
 )
-def test_what_cannot_be_an_id_is_refused_as_invalid(memory: Memory, name: str) -> None:
+def test_malformed_id_is_invalid(memory: Memory, name: str) -> None:
     memory.store("one")
 
     with pytest.raises(Invalid):
@@ -101,7 +101,7 @@ def test_an_unknown_id_is_not_found(memory: Memory) -> None:
         memory.call(ShowFact(id="ffffffff"))
 
 
-def test_a_part_that_fits_several_facts_is_a_conflict_that_names_two(memory: Memory) -> None:
+def test_ambiguous_partial_id_is_a_conflict_naming_two_facts(memory: Memory) -> None:
     facts = [memory.store(f"fact {number}") for number in range(3)]
 
     with pytest.raises(CortexError) as caught:
@@ -111,7 +111,7 @@ def test_a_part_that_fits_several_facts_is_a_conflict_that_names_two(memory: Mem
     assert 2 == sum(fact.id in caught.value.message for fact in facts)
 
 
-def test_a_forgotten_fact_is_not_found_and_the_ledger_still_tells_of_it(memory: Memory) -> None:
+def test_forgotten_fact_is_not_found_but_has_ledger_entries(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(ForgetFact(id=fact.id))
 
@@ -129,7 +129,7 @@ def test_a_forgotten_fact_does_not_make_a_part_of_an_id_ambiguous(memory: Memory
     assert kept.id == memory.call(ShowFact(id=kept.id[:13])).id
 
 
-def test_a_caller_that_must_give_full_ids_cannot_shorten_them(memory: Memory) -> None:
+def test_short_ids_are_refused_if_full_ids_are_required(memory: Memory) -> None:
     fact = memory.store("one")
 
     with pytest.raises(Invalid, match="shortened"):
@@ -141,7 +141,7 @@ def test_a_caller_that_must_give_full_ids_cannot_shorten_them(memory: Memory) ->
 # Duplicates
 
 
-def test_the_same_fact_again_is_answered_with_the_one_that_is_there(memory: Memory) -> None:
+def test_duplicate_returns_the_existing_fact(memory: Memory) -> None:
     fact = memory.store("one", key="k", thread="t", seq=1, type="decision")
     memory.clock.advance(days=1)
 
@@ -176,7 +176,7 @@ def test_a_duplicate_adds_nothing_to_the_ledger(memory: Memory) -> None:
     ],
     ids=str,
 )
-def test_a_fact_that_differs_in_what_makes_it_one_is_a_new_one(memory: Memory, changed: dict[str, Any]) -> None:
+def test_different_identity_field_makes_a_new_fact(memory: Memory, changed: dict[str, Any]) -> None:
     first = memory.store("one")
 
     second = memory.call(StoreFact(**{"content": "one", **changed}))
@@ -193,7 +193,7 @@ def test_tags_and_remarks_alone_do_not_make_a_fact_new(memory: Memory, changed: 
     assert (first.id, True) == (second.id, second.duplicate)
 
 
-def test_a_dated_fact_is_a_duplicate_only_of_the_very_same_interval(memory: Memory) -> None:
+def test_dated_fact_is_a_duplicate_only_with_an_equal_interval(memory: Memory) -> None:
     dated = {"valid_from": "2026-01-01T00:00:00Z", "valid_until": "2026-02-01T00:00:00Z"}
     first = memory.store("one", **dated)
 
@@ -205,7 +205,7 @@ def test_a_dated_fact_is_a_duplicate_only_of_the_very_same_interval(memory: Memo
     assert (False, False) == (later.duplicate, shorter.duplicate)
 
 
-def test_a_fact_without_date_is_a_duplicate_of_a_dated_one_that_is_open_now(memory: Memory) -> None:
+def test_undated_fact_duplicates_a_currently_valid_dated_fact(memory: Memory) -> None:
     dated = memory.store("one", valid_from="2026-01-01T00:00:00Z")
 
     again = memory.store("one")
@@ -235,7 +235,7 @@ def test_a_forgotten_fact_can_be_stored_again(memory: Memory) -> None:
     assert memory.store("one").duplicate is False
 
 
-def test_the_same_fact_from_many_at_once_is_kept_once(memory: Memory) -> None:
+def test_concurrent_duplicates_are_stored_once(memory: Memory) -> None:
     stored = memory.together([StoreFact(content="one") for _ in range(50)])
 
     assert 1 == len({fact.id for fact in stored})
@@ -287,7 +287,7 @@ def test_a_batch_with_one_bad_fact_names_it_and_stores_nothing(memory: Memory, b
     assert [] == ids(memory)
 
 
-def test_a_batch_of_one_thousand_is_taken_and_one_more_is_too_large(memory: Memory) -> None:
+def test_batch_is_limited_to_1000_facts(memory: Memory) -> None:
     full = [NewFact(content=f"fact {number}") for number in range(limits.BATCH_FACTS_MAX)]
 
     assert limits.BATCH_FACTS_MAX == memory.call(StoreFacts(facts=full)).stored
@@ -324,9 +324,7 @@ def test_a_batch_is_bounded_in_bytes(memory: Memory) -> None:
     ],
     ids=lambda given: str(given)[:16],
 )
-def test_each_size_is_taken_up_to_its_limit_and_refused_beyond(
-    memory: Memory, field: str, most: Any, over: Any
-) -> None:
+def test_field_sizes_are_limited(memory: Memory, field: str, most: Any, over: Any) -> None:
     fact = memory.call(StoreFact(**{"content": "x", field: most}))
 
     assert most == getattr(memory.call(ShowFact(id=fact.id)), field)

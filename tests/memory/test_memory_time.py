@@ -1,4 +1,4 @@
-"""The two clocks: when something is true, when it was believed, and the slots that follow from both."""
+"""Valid time, recorded time, and how values of a fact key supersede each other."""
 
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
@@ -41,7 +41,7 @@ def spans(memory: Memory, fact_id: str, **view: Any) -> list[tuple[str, str, str
 # Slots
 
 
-def test_a_newer_value_takes_the_place_of_the_older_one(memory: Memory) -> None:
+def test_newer_value_supersedes_the_older_one(memory: Memory) -> None:
     memory.store("the limit is 5", key="limit")
     memory.clock.advance(days=1)
     memory.store("the limit is 7", key="limit")
@@ -79,7 +79,7 @@ def test_values_of_one_date_supersede_in_the_order_of_storing(memory: Memory) ->
     assert ["B"] == seen(memory)
 
 
-def test_what_is_told_later_of_an_earlier_time_ends_where_the_next_begins(memory: Memory) -> None:
+def test_backdated_value_ends_where_the_next_begins(memory: Memory) -> None:
     newer = memory.store("from March", key="k", valid_from="2026-03-01T00:00:00Z")
     memory.store("from January", key="k", valid_from="2026-01-01T00:00:00Z")
 
@@ -92,7 +92,7 @@ def test_what_is_told_later_of_an_earlier_time_ends_where_the_next_begins(memory
     )
 
 
-def test_the_same_key_in_another_project_is_another_slot(memory: Memory) -> None:
+def test_keys_are_independent_across_projects(memory: Memory) -> None:
     memory.store("here", key="k")
     memory.store("there", key="k", project="other")
 
@@ -107,7 +107,7 @@ def test_facts_without_key_do_not_supersede_each_other(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("end", [RetractFact, ForgetFact])
-def test_the_value_before_counts_again_when_the_newer_one_goes(memory: Memory, end: Any) -> None:
+def test_removing_the_newer_value_restores_the_previous_one(memory: Memory, end: Any) -> None:
     memory.store("old", key="k")
     memory.clock.advance(days=1)
     newer = memory.store("new", key="k")
@@ -118,7 +118,7 @@ def test_the_value_before_counts_again_when_the_newer_one_goes(memory: Memory, e
     assert ["old"] == seen(memory) == found(memory, "old new") == recalled(memory)
 
 
-def test_whoever_changes_or_reads_a_value_is_told_which_one_its_slot_has(memory: Memory) -> None:
+def test_responses_name_the_current_value_of_the_key(memory: Memory) -> None:
     old = memory.store("Deploys are on Mondays", key="day")
     later = memory.store("Deploys are on Fridays", key="day", valid_from="2027-01-01T00:00:00Z")
     memory.clock.advance(hours=1)
@@ -136,7 +136,7 @@ def test_whoever_changes_or_reads_a_value_is_told_which_one_its_slot_has(memory:
     assert memory.store("Ann deploys").slot_now is None
 
 
-def test_only_who_retracts_the_value_of_a_slot_is_told_that_an_older_one_counts_again(memory: Memory) -> None:
+def test_only_retracting_the_current_value_mentions_the_previous_one(memory: Memory) -> None:
     facts = []
     for day in ("Mondays", "Tuesdays", "Fridays"):
         facts.append(memory.store(f"Deploys are on {day}", key="day"))
@@ -152,7 +152,7 @@ def test_only_who_retracts_the_value_of_a_slot_is_told_that_an_older_one_counts_
     assert "again" not in text.render(older, screen.now)
 
 
-def test_a_value_that_ended_by_itself_leaves_its_slot_empty(memory: Memory) -> None:
+def test_expired_value_leaves_its_key_empty(memory: Memory) -> None:
     memory.store("standing", key="k", valid_from="2026-01-01T00:00:00Z")
     memory.store("for a week", key="k", valid_from="2026-02-01T00:00:00Z", valid_until="2026-02-08T00:00:00Z")
 
@@ -160,7 +160,7 @@ def test_a_value_that_ended_by_itself_leaves_its_slot_empty(memory: Memory) -> N
     assert [] == seen(memory, as_of="2026-02-10T00:00:00Z") == seen(memory)
 
 
-def test_revising_a_fact_moves_it_between_slots(memory: Memory) -> None:
+def test_revision_can_move_a_fact_to_another_key(memory: Memory) -> None:
     memory.store("a", key="k")
     memory.clock.advance(hours=1)
     other = memory.store("b", key="l")
@@ -173,7 +173,7 @@ def test_revising_a_fact_moves_it_between_slots(memory: Memory) -> None:
     assert ["a", "b"] == seen(memory)
 
 
-def test_a_slot_is_read_as_it_was_known(memory: Memory) -> None:
+def test_key_history_respects_known_at(memory: Memory) -> None:
     first = memory.store("A", key="k", valid_from="2026-01-01T00:00:00Z")
     monday = memory.clock()
     memory.clock.advance(days=2)
@@ -187,7 +187,7 @@ def test_a_slot_is_read_as_it_was_known(memory: Memory) -> None:
 # Both clocks
 
 
-def test_what_we_thought_on_monday_about_last_month(memory: Memory) -> None:
+def test_known_at_combines_with_as_of(memory: Memory) -> None:
     fact = memory.store("rent was 900", valid_from="2026-02-01T00:00:00Z", valid_until="2026-03-01T00:00:00Z")
     monday = memory.clock.advance(hours=1)
     memory.clock.advance(days=1)
@@ -202,7 +202,7 @@ def test_what_we_thought_on_monday_about_last_month(memory: Memory) -> None:
     assert "rent was 900" == memory.call(ShowFact(id=fact.id, known_at=monday)).content
 
 
-def test_nothing_was_believed_before_it_was_recorded_or_after_it_was_retracted(memory: Memory) -> None:
+def test_fact_is_hidden_before_recording_and_after_retraction(memory: Memory) -> None:
     memory.clock.advance(days=1)
     fact = memory.store("x marks the spot", valid_from="2020-01-01T00:00:00Z")
     recorded = memory.clock()
@@ -218,7 +218,7 @@ def test_nothing_was_believed_before_it_was_recorded_or_after_it_was_retracted(m
         memory.call(ShowFact(id=fact.id, known_at=START))
 
 
-def test_a_future_fact_is_not_of_today(memory: Memory) -> None:
+def test_future_fact_is_hidden_until_it_starts(memory: Memory) -> None:
     memory.store("the office moves in May", valid_from="2026-05-01T00:00:00Z")
 
     assert [] == seen(memory) == found(memory, "office") == recalled(memory) == recalled(memory, query="office")
@@ -234,7 +234,7 @@ def test_a_future_value_does_not_hide_the_present_one(memory: Memory) -> None:
     assert ["now"] == seen(memory) == recalled(memory)
 
 
-def test_an_expired_fact_ends_at_the_very_instant(memory: Memory) -> None:
+def test_fact_expires_exactly_at_valid_until(memory: Memory) -> None:
     memory.store("the sale is on", valid_until="2026-03-05T00:00:00Z")
 
     memory.clock.set("2026-03-04T23:59:59.999999Z")
@@ -243,7 +243,7 @@ def test_an_expired_fact_ends_at_the_very_instant(memory: Memory) -> None:
     assert [] == seen(memory) == found(memory, "sale") == recalled(memory)
 
 
-def test_what_was_just_stored_is_seen_though_the_clock_stepped_back(memory: Memory) -> None:
+def test_new_fact_is_visible_after_the_clock_steps_back(memory: Memory) -> None:
     memory.store("first", key="k")
     memory.clock.advance(seconds=-30)
     second = memory.store("second", key="k")
@@ -252,7 +252,7 @@ def test_what_was_just_stored_is_seen_though_the_clock_stepped_back(memory: Memo
     assert ["second"] == seen(memory) == found(memory, "first second") == recalled(memory)
 
 
-def test_a_clock_that_was_once_far_ahead_does_not_hide_what_is_stored_now(memory: Memory) -> None:
+def test_earlier_clock_jump_ahead_does_not_hide_new_facts(memory: Memory) -> None:
     memory.clock.advance(days=400)
     memory.store("from a wrong clock")
     memory.clock.set(START)
@@ -265,7 +265,7 @@ def test_a_clock_that_was_once_far_ahead_does_not_hide_what_is_stored_now(memory
 # Instants
 
 
-def test_times_with_offsets_are_kept_and_compared_as_instants(memory: Memory) -> None:
+def test_times_with_offsets_are_compared_as_instants(memory: Memory) -> None:
     earlier = memory.store("earlier", key="k", valid_from="2026-01-01T13:30:00+02:00")
     memory.store("later", key="k", valid_from="2026-01-01T12:00:00Z")
 
@@ -275,7 +275,7 @@ def test_times_with_offsets_are_kept_and_compared_as_instants(memory: Memory) ->
     assert ["later"] == seen(memory, as_of="2026-01-01T07:00:00-05:00")
 
 
-def test_an_interval_is_judged_by_its_instants(memory: Memory) -> None:
+def test_interval_is_validated_across_time_zones(memory: Memory) -> None:
     fact = memory.store("x", valid_from="2026-01-01T13:30:00+02:00", valid_until="2026-01-01T12:00:00Z")
 
     assert fact.valid_until == "2026-01-01T12:00:00.000000Z"
@@ -336,7 +336,7 @@ BAD += [
 
 
 @pytest.mark.parametrize("when", [*BAD, 1_767_225_600, 1.5, True], ids=ascii)
-def test_what_is_no_instant_is_refused(memory: Memory, when: Any) -> None:
+def test_invalid_instant_is_refused(memory: Memory, when: Any) -> None:
     with pytest.raises(CortexError) as caught:
         memory.call(StoreFact(content="x", valid_from=when))
 
@@ -344,7 +344,7 @@ def test_what_is_no_instant_is_refused(memory: Memory, when: Any) -> None:
 
 
 @pytest.mark.parametrize("when", [YEAR_1, YEAR_9999, "2024-02-29T00:00:00.000000Z", "1969-12-31T23:59:59.999999Z"])
-def test_every_instant_from_year_1_to_9999_is_kept(memory: Memory, when: str) -> None:
+def test_instants_from_year_1_to_9999_are_supported(memory: Memory, when: str) -> None:
     fact = memory.store("x", valid_from=when)
 
     assert when == memory.call(ShowFact(id=fact.id)).valid_from
@@ -356,7 +356,7 @@ def test_fractions_are_cut_to_microseconds(memory: Memory) -> None:
     assert "2026-01-01T00:00:00.123456Z" == memory.store("x", valid_from="2026-01-01t00:00:00.123456789z").valid_from
 
 
-def test_history_tells_the_slot_and_the_revisions(memory: Memory) -> None:
+def test_history_lists_key_values_and_revisions(memory: Memory) -> None:
     fact = memory.store("A", key="k")
     memory.clock.advance(days=1)
     memory.call(ReviseFact(id=fact.id, content="A, corrected"))

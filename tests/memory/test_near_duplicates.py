@@ -1,4 +1,4 @@
-"""Near duplicates and contradictions: flagged, never merged, and never found where they may not be seen."""
+"""Near duplicates and contradictions are flagged but never merged, and only among visible facts."""
 
 import random
 from datetime import UTC, datetime
@@ -62,11 +62,11 @@ def write(memory: Memory, run: Any) -> Any:
         ("🚀 — !", set()),
     ],
 )
-def test_the_words_that_are_compared(content: str, words: set[str]) -> None:
+def test_words_are_extracted_for_comparison(content: str, words: set[str]) -> None:
     assert words == near_duplicates.words(content)
 
 
-def test_the_marks_of_a_text_are_the_same_on_every_machine() -> None:
+def test_minhash_marks_are_deterministic() -> None:
     known = (701661016416, 883641890620, 833600142978, 442846749661)
 
     assert known == near_duplicates.minhash_marks("Invoices are sent on the third working day")
@@ -79,7 +79,7 @@ def test_neither_case_nor_order_nor_stop_words_change_the_marks() -> None:
 
 
 @given(st.text(max_size=300))
-def test_marks_are_few_and_fit_an_integer_of_sqlite_with_the_number_of_the_project(content: str) -> None:
+def test_marks_are_few_and_fit_a_sqlite_integer_with_the_project_id(content: str) -> None:
     marks = near_duplicates.minhash_marks(content)
 
     assert len(marks) <= 5
@@ -87,7 +87,7 @@ def test_marks_are_few_and_fit_an_integer_of_sqlite_with_the_number_of_the_proje
     assert bool(marks) == bool(near_duplicates.words(content))
 
 
-def test_texts_of_mostly_the_same_words_very_likely_share_a_mark() -> None:
+def test_similar_texts_usually_share_a_mark() -> None:
     source = random.Random(7)
     vocabulary = [f"word{number}" for number in range(20_000)]
     found = tried = 0
@@ -105,7 +105,7 @@ def test_texts_of_mostly_the_same_words_very_likely_share_a_mark() -> None:
     assert found / tried > 0.98
 
 
-def test_texts_of_other_words_share_no_mark() -> None:
+def test_unrelated_texts_rarely_share_a_mark() -> None:
     source = random.Random(7)
     vocabulary = [f"word{number}" for number in range(20_000)]
     texts = [" ".join(source.sample(vocabulary, 10)) for _ in range(1_000)]
@@ -139,9 +139,7 @@ def test_a_near_duplicate_is_stored_and_flagged_on_both_sides(memory: Memory) ->
         ("A port", "a PORT!"),
     ],
 )
-def test_what_says_something_else_in_the_same_words_is_flagged_and_never_merged(
-    memory: Memory, one: str, other: str
-) -> None:
+def test_similar_wording_with_another_meaning_is_flagged_not_merged(memory: Memory, one: str, other: str) -> None:
     first = memory.store(one)
 
     second = memory.store(other)
@@ -158,13 +156,13 @@ def test_what_says_something_else_in_the_same_words_is_flagged_and_never_merged(
         ("short", "short text"),
     ],
 )
-def test_what_shares_fewer_words_is_not_flagged(memory: Memory, one: str, other: str) -> None:
+def test_low_word_overlap_is_not_flagged(memory: Memory, one: str, other: str) -> None:
     memory.store(one)
 
     assert [] == memory.store(other).similar_to
 
 
-def test_the_most_alike_come_first_and_their_number_is_bounded(memory: Memory) -> None:
+def test_similar_facts_are_ranked_and_limited(memory: Memory) -> None:
     farther = memory.store(f"{BACKUP} every single")
     same = []
     for number in range(near_duplicates.SIMILAR_MAX - 1):
@@ -185,14 +183,14 @@ def test_a_stored_duplicate_is_not_similar_to_itself(memory: Memory) -> None:
     assert (True, []) == (again.duplicate, again.similar_to)
 
 
-def test_near_duplicates_are_looked_for_in_the_project_whatever_the_type(memory: Memory) -> None:
+def test_near_duplicates_are_found_across_types_within_a_project(memory: Memory) -> None:
     decision = memory.store(BACKUP, type="decision")
     memory.store(BACKUP, project="elsewhere")
 
     assert [decision.id] == memory.store(f"{BACKUP} daily", type="episode").similar_to
 
 
-def test_what_other_projects_repeat_hides_nothing(memory: Memory) -> None:
+def test_copies_in_other_projects_do_not_hide_near_duplicates(memory: Memory) -> None:
     first = memory.store(BACKUP)
     for start in range(0, 3 * limits.LIKENESS_BUCKET, 48):
         memory.call(
@@ -202,7 +200,7 @@ def test_what_other_projects_repeat_hides_nothing(memory: Memory) -> None:
     assert [first.id] == memory.store(f"{BACKUP} daily").similar_to
 
 
-def test_what_is_not_believed_true_or_there_any_more_is_not_similar(memory: Memory) -> None:
+def test_only_current_facts_are_similar(memory: Memory) -> None:
     retracted, forgotten, revised = (memory.store(BACKUP, key=key) for key in "abc")
     memory.store(BACKUP, valid_from="2020-01-01T00:00:00Z", valid_until="2021-01-01T00:00:00Z")
     memory.store(BACKUP, key="slot")
@@ -215,7 +213,7 @@ def test_what_is_not_believed_true_or_there_any_more_is_not_similar(memory: Memo
     assert [] == memory.store(f"{BACKUP} daily").similar_to
 
 
-def test_what_was_not_yet_recorded_is_not_similar_in_the_past(memory: Memory) -> None:
+def test_past_view_excludes_similar_facts_recorded_later(memory: Memory) -> None:
     first, before = memory.store(BACKUP), memory.clock()
     memory.clock.advance(hours=1)
     second = memory.store(f"{BACKUP} daily")
@@ -224,7 +222,7 @@ def test_what_was_not_yet_recorded_is_not_similar_in_the_past(memory: Memory) ->
     assert [second.id] == similar(memory, first.id)
 
 
-def test_facts_of_one_request_are_told_of_each_other_and_a_bulk_load_is_not(memory: Memory) -> None:
+def test_small_batch_reports_its_own_near_duplicates_but_bulk_does_not(memory: Memory) -> None:
     both = memory.call(StoreFacts(facts=[NewFact(content=BACKUP), NewFact(content=f"{BACKUP} daily")])).facts
     bulk = [NewFact(content=f"{BACKUP} {number}") for number in range(commands.STORED_COMPARED_MAX + 1)]
 
@@ -236,7 +234,7 @@ def test_facts_of_one_request_are_told_of_each_other_and_a_bulk_load_is_not(memo
     assert similar(memory, many[0].id)
 
 
-def test_of_a_long_text_the_beginning_is_compared(memory: Memory) -> None:
+def test_long_texts_are_compared_by_their_beginning(memory: Memory) -> None:
     beginning = " ".join(f"word{number}" for number in range(limits.LIKENESS_CHARS // 6))
     first = memory.store(f"{beginning} {'x' * 900_000}")
 
@@ -252,7 +250,7 @@ CONTENTS = [BACKUP, f"{BACKUP} daily", "Deploy on Fridays", "do not deploy on fr
 
 @settings(max_examples=examples(6, 25))
 @given(CHANGES)
-def test_marks_made_anew_are_those_that_were_kept(
+def test_rebuilt_marks_equal_incremental_marks(
     tmp_path_factory: pytest.TempPathFactory, changes: list[tuple[str, int, int]]
 ) -> None:
     folder = tmp_path_factory.mktemp("likeness")
@@ -274,7 +272,7 @@ def test_marks_made_anew_are_those_that_were_kept(
         assert incremental == rows(memory)
 
 
-def test_nothing_is_left_of_what_is_taken_out(memory: Memory) -> None:
+def test_removed_facts_leave_no_marks(memory: Memory) -> None:
     fact = memory.store(BACKUP)
     assert rows(memory)
 
@@ -283,7 +281,7 @@ def test_nothing_is_left_of_what_is_taken_out(memory: Memory) -> None:
     assert set() == rows(memory)
 
 
-def test_marks_added_twice_are_there_once(memory: Memory) -> None:
+def test_adding_marks_is_idempotent(memory: Memory) -> None:
     memory.store(BACKUP)
     before = rows(memory)
 
@@ -298,7 +296,7 @@ def test_marks_added_twice_are_there_once(memory: Memory) -> None:
 # Contradictions
 
 
-def test_another_value_of_the_slot_contradicts_until_it_is_retracted(memory: Memory) -> None:
+def test_other_value_of_a_key_contradicts_until_retracted(memory: Memory) -> None:
     third = memory.store("Invoices are sent on the 3rd", key="invoice-day")
     memory.clock.advance(days=1)
 
@@ -310,7 +308,7 @@ def test_another_value_of_the_slot_contradicts_until_it_is_retracted(memory: Mem
     assert [] == contradicts(memory, fourth.id)
 
 
-def test_values_of_a_slot_for_other_times_do_not_contradict(memory: Memory) -> None:
+def test_values_for_disjoint_periods_do_not_contradict(memory: Memory) -> None:
     memory.store("Ann leads", key="lead", valid_from="2024-01-01T00:00:00Z", valid_until="2025-01-01T00:00:00Z")
 
     later = memory.store("Bo leads", key="lead", valid_from="2025-01-01T00:00:00Z", valid_until="2026-01-01T00:00:00Z")
@@ -322,7 +320,7 @@ def test_values_of_a_slot_for_other_times_do_not_contradict(memory: Memory) -> N
     assert [[], [], [after.id, later.id]] == [fact.contradicts for fact in (later, after, between)]
 
 
-def test_what_says_the_same_has_another_key_or_another_project_does_not_contradict(memory: Memory) -> None:
+def test_same_content_other_key_or_other_project_does_not_contradict(memory: Memory) -> None:
     memory.store("tabs", key="indent", valid_from="2026-01-01T00:00:00Z")
     memory.store("spaces", key="other")
     memory.store("spaces", key="indent", project="elsewhere")
@@ -331,7 +329,7 @@ def test_what_says_the_same_has_another_key_or_another_project_does_not_contradi
     assert [] == memory.store("tabs", key="indent", type="decision").contradicts
 
 
-def test_what_was_believed_at_a_time_contradicts_at_that_time(memory: Memory) -> None:
+def test_contradictions_respect_known_at(memory: Memory) -> None:
     first, before = memory.store("tabs", key="indent"), memory.clock()
     memory.clock.advance(hours=1)
     second = memory.store("spaces", key="indent")
@@ -344,7 +342,7 @@ def test_what_was_believed_at_a_time_contradicts_at_that_time(memory: Memory) ->
     assert [[], [second.id], []] == found
 
 
-def test_the_latest_contradictions_are_named_and_their_number_is_bounded(memory: Memory) -> None:
+def test_contradictions_are_limited_to_the_latest(memory: Memory) -> None:
     stored = [
         memory.store(f"value {number}", key="slot", type=str(memory.clock.advance(seconds=1))) for number in range(9)
     ]
@@ -355,7 +353,7 @@ def test_the_latest_contradictions_are_named_and_their_number_is_bounded(memory:
 # What people and models are told
 
 
-def test_people_are_told_of_both_in_a_line_each(memory: Memory) -> None:
+def test_terminal_output_shows_similar_and_contradicting_facts(memory: Memory) -> None:
     first = memory.store(BACKUP, key="backup")
     memory.clock.advance(hours=1)
     stored = memory.store(f"{BACKUP} daily", key="backup")
@@ -369,7 +367,7 @@ def test_people_are_told_of_both_in_a_line_each(memory: Memory) -> None:
     assert f"similar to  {short(stored.id)}" in shown
 
 
-def test_models_are_told_of_both_by_their_texts(memory: Memory) -> None:
+def test_model_output_quotes_similar_and_replaced_facts(memory: Memory) -> None:
     similar_to = memory.store(BACKUP)
     first = memory.store("Nothing is backed up", key="backup")
     memory.clock.advance(hours=1)

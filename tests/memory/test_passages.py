@@ -1,4 +1,4 @@
-"""Passages: what an embedder reads at a time of a long text."""
+"""Splitting long texts into passages for the embedder."""
 
 import pytest
 from hypothesis import given
@@ -49,7 +49,7 @@ def test_every_visible_character_is_in_exactly_one_passage(content: str) -> None
 
 
 @given(TEXTS)
-def test_no_passage_is_longer_than_an_embedder_reads(content: str) -> None:
+def test_passages_fit_the_embedder_limit(content: str) -> None:
     assert all(len(passage) <= MOST for passage in texts_of(content))
     if len(content) > MOST:
         assert all(passage and passage == passage.strip() for passage in texts_of(content))
@@ -65,7 +65,7 @@ def test_a_short_text_is_one_passage(content: str) -> None:
     assert [(0, len(content))] == passages.passages(content)
 
 
-def test_a_text_is_cut_between_paragraphs_before_sentences_and_sentences_before_words() -> None:
+def test_splitting_prefers_paragraphs_then_sentences_then_words() -> None:
     sentence = "Four words stand here. "
     paragraph = sentence * 20
 
@@ -83,13 +83,13 @@ def test_lines_of_a_list_are_not_cut_apart() -> None:
     assert lines == [line for passage in cut for line in passage]
 
 
-def test_neither_a_heading_alone_nor_the_last_words_alone_make_a_passage() -> None:
+def test_headings_and_short_tails_are_not_separate_passages() -> None:
     section = "Guide:\n\n" + "word " * 170 + "end of the text"
 
     assert all(len(passage) >= MOST // 4 for passage in texts_of(section))
 
 
-def test_a_text_of_the_greatest_length_has_a_bounded_number_of_passages() -> None:
+def test_longest_text_has_a_bounded_number_of_passages() -> None:
     hostile = ("a " + "x" * (MOST - 1) + "\n") * (limits.CONTENT_BYTES_MAX // (MOST + 2))
 
     for content in (hostile, "word " * (limits.CONTENT_BYTES_MAX // 5), ".\n\n" * (limits.CONTENT_BYTES_MAX // 3)):
@@ -98,13 +98,13 @@ def test_a_text_of_the_greatest_length_has_a_bounded_number_of_passages() -> Non
         assert ink(content) == ink("".join(content[start:end] for start, end in spans))
 
 
-def test_blanks_without_end_are_in_no_passage() -> None:
+def test_long_whitespace_runs_are_dropped() -> None:
     blank = " \n" * 400_000
 
     assert ["a"] == texts_of(blank + "a" + blank)
 
 
-def test_each_later_passage_of_an_imported_section_says_where_it_stands() -> None:
+def test_later_passages_of_a_section_repeat_its_heading() -> None:
     content = "Guide > Set-up:\n\n" + "\n\n".join(["A paragraph of some length about it. " * 10] * 6)
 
     embedded = [passages.text(content, span) for span in passages.passages(content)]
@@ -131,12 +131,12 @@ def test_each_later_passage_of_an_imported_section_says_where_it_stands() -> Non
         (":\n\nx", ""),
     ],
 )
-def test_the_heading_is_what_the_text_begins_with(content: str, heading: str) -> None:
+def test_heading_is_taken_from_the_start_of_the_text(content: str, heading: str) -> None:
     assert heading == passages.heading(content)
 
 
 @given(TEXTS)
-def test_what_is_embedded_ends_with_the_passage(content: str) -> None:
+def test_embedded_text_ends_with_the_passage(content: str) -> None:
     for start, end in passages.passages(content):
         embedded = passages.text(content, (start, end))
         assert embedded.endswith(content[start:end])

@@ -44,7 +44,7 @@ def test_most_related_prompts_get_their_fact_and_few_others_get_any(memory: Any,
     assert false_alarms <= 0.15 * len(UNRELATED)
 
 
-def test_three_facts_are_enough_whatever_sessions_and_other_projects_say(memory: Any) -> None:
+def test_matching_works_with_three_facts_despite_unrelated_data(memory: Any) -> None:
     store(memory, FACTS[:3])
     store(memory, [f"Invoices of batch {number} are late" for number in range(30)], project="other")
     for number in range(30):
@@ -55,7 +55,7 @@ def test_three_facts_are_enough_whatever_sessions_and_other_projects_say(memory:
 
 
 @needs_model
-def test_with_a_model_a_prompt_needs_no_word_of_the_fact(tmp_path: Path) -> None:
+def test_semantic_match_needs_no_shared_word(tmp_path: Path) -> None:
     with cortex.open(
         tmp_path / "m.db", home=tmp_path, project="shop", embedder_kind="local", embedder_folder=MODELS
     ) as memory:
@@ -66,7 +66,7 @@ def test_with_a_model_a_prompt_needs_no_word_of_the_fact(tmp_path: Path) -> None
         assert [[], []] == [select(memory, prompt) for prompt in ("write a haiku", "把按钮改成蓝色")]
 
 
-def test_a_long_prompt_counts_by_its_ends_and_its_identifiers(memory: Any) -> None:
+def test_long_prompt_is_matched_by_its_ends_and_identifiers(memory: Any) -> None:
     store(memory, FACTS)
 
     assert [] == select(memory, f"What is this?\n{LOG}")

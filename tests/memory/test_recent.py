@@ -1,4 +1,4 @@
-"""What the latest facts are looked up by stands apart from all others, until it moves there: nobody notices."""
+"""Lookup rows of recent facts are stored separately and merged later, without affecting results."""
 
 import pytest
 from hypothesis import given, settings
@@ -26,7 +26,7 @@ def apart(memory: Memory) -> dict[str, int]:
         return {name: connection.execute(sql).fetchall()[0][0] for name, sql in _APART.items()}
 
 
-def test_the_latest_move_together(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_recent_rows_are_merged_in_batches(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(facts, "SETTLED_TOGETHER", 4)
 
     counts = [(memory.store(f"Server {name} runs in Berlin"), apart(memory))[1] for name in "abcdef"]
@@ -34,9 +34,7 @@ def test_the_latest_move_together(memory: Memory, monkeypatch: pytest.MonkeyPatc
     assert [1, 2, 3, 0, 1, 2] == [count["tails"] for count in counts] == [count["marks"] for count in counts]
 
 
-def test_forgetting_the_newest_again_and_again_leaves_nothing_behind(
-    memory: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_repeatedly_forgetting_the_newest_fact_leaves_no_rows(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(facts, "SETTLED_TOGETHER", 4)
 
     for number in range(6):
@@ -51,7 +49,7 @@ def test_forgetting_the_newest_again_and_again_leaves_nothing_behind(
     count=st.integers(1, near_duplicates.SIMILAR_MAX + 1),
     gone=st.sets(st.integers(0, near_duplicates.SIMILAR_MAX)),
 )
-def test_facts_are_found_by_their_ids_and_likeness_whenever_they_move(
+def test_id_and_similarity_lookups_work_across_merges(
     tmp_path_factory: pytest.TempPathFactory, together: int, count: int, gone: set[int]
 ) -> None:
     folder = tmp_path_factory.mktemp("recent")

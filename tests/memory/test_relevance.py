@@ -1,4 +1,4 @@
-"""What a question gets with the real models: nothing for nonsense, the passage that fits, a better order when deep."""
+"""Relevance with the real models: nonsense queries, passage selection and deep reranking."""
 
 import pytest
 
@@ -40,7 +40,7 @@ def test_nonsense_finds_nothing(team, question):
 
 @needs_model
 @pytest.mark.parametrize("question", ["xyzzy plugh frobnitz", "kjhsdf lkjwer", "сколько весит кит", "熊猫喜欢吃什么"])
-def test_what_the_model_cannot_read_is_not_close_to_other_such_texts(team, question):
+def test_texts_unknown_to_the_model_are_not_close_to_each_other(team, question):
     for text in ("Счета отправляются третьего числа", "数据库每天凌晨两点备份", "qxzj kjhw zzyx"):
         team.store(text, project="foreign")
     embed(team)
@@ -61,7 +61,7 @@ def test_one_word_in_common_is_shown_with_a_warning(team):
 
 @needs_model
 @pytest.mark.parametrize(("question", "word"), [("when do we bill customers", "Invoices"), ("4471", "Ticket")])
-def test_other_words_and_bare_identifiers_are_close(team, question, word):
+def test_paraphrases_and_bare_identifiers_are_close(team, question, word):
     found = team.call(SearchFacts(query=question))
 
     assert (True, []) == (found.close, found.notes)
@@ -70,7 +70,7 @@ def test_other_words_and_bare_identifiers_are_close(team, question, word):
 
 @needs_model
 @needs_reranker
-def test_deep_reads_the_best_hits_again(team):
+def test_deep_mode_reranks_the_top_hits(team):
     question = "which port does the staging database listen on"
     usual, deep = (team.call(SearchFacts(query=question, mode=mode)) for mode in ("hybrid", "deep"))
 
@@ -80,7 +80,7 @@ def test_deep_reads_the_best_hits_again(team):
     assert contents(deep)[0] == team.call(Recall(query=question, mode="deep")).facts[0].content
 
 
-def test_deep_reorders_the_best_twelve_and_reads_the_turn_before(opening, monkeypatch):
+def test_deep_mode_reranks_twelve_hits_with_their_previous_turn(opening, monkeypatch):
     read = []
 
     class LastIsBest:
@@ -102,7 +102,7 @@ def test_deep_reorders_the_best_twelve_and_reads_the_turn_before(opening, monkey
 @pytest.mark.parametrize(
     ("embedder", "mode", "command"), [(WordEmbedder(), "hybrid", "pull reranker"), (None, "text", "pull")]
 )
-def test_deep_says_each_time_which_model_is_missing(opening, embedder, mode, command):
+def test_deep_mode_always_reports_the_missing_model(opening, embedder, mode, command):
     memory = opening(embedder=embedder)
     memory.store(INVOICES)
 
@@ -115,7 +115,7 @@ def test_deep_says_each_time_which_model_is_missing(opening, embedder, mode, com
 
 @pytest.mark.parametrize("boxes", [100, 400])
 @pytest.mark.parametrize("question", ["which medicine am I allergic to", "is there a box that I am allergic to"])
-def test_a_briefing_has_the_passage_of_a_long_fact_that_fits(memory, boxes, question):
+def test_briefing_shows_the_matching_passage_of_a_long_fact(memory, boxes, question):
     memory.store("\n".join([*BOXES[:boxes], "- I am allergic to penicillin", *BOXES[:30]]))
 
     briefing = memory.call(Recall(query=question))
@@ -125,7 +125,7 @@ def test_a_briefing_has_the_passage_of_a_long_fact_that_fits(memory, boxes, ques
 
 
 @needs_model
-def test_the_passage_is_found_by_meaning_too(team):
+def test_passage_is_also_selected_semantically(team):
     allergy = "Penicillin gives me a rash, and the doctor told me never to take it or related antibiotics again. " * 4
     team.store("\n".join(BOXES[:100]) + "\n\n" + allergy, project="long")
     embed(team)

@@ -1,4 +1,4 @@
-"""A recall folds only what says the same; an audit groups paraphrases and facts that cannot both hold."""
+"""Recall folds only equivalent statements; audit groups paraphrases and contradictions."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -21,7 +21,7 @@ def list_findings(memory: Memory) -> list[tuple[str, set[str], bool]]:
     return [(each.kind, {fact.says for fact in each.facts}, each.either) for each in findings]
 
 
-def test_one_word_keeps_facts_apart_and_other_wording_does_not(memory: Memory) -> None:
+def test_rewording_is_folded_but_one_different_word_is_not(memory: Memory) -> None:
     for team in ("mobile", "desktop"):
         memory.store(f"The {team} team signs its releases with the key in the safe of the Zurich office")
     memory.store("Ana approves all releases on Mondays")
@@ -73,7 +73,7 @@ def test_the_same_words_under_another_key_or_in_another_project_are_not_folded(m
     assert 4 == len(memory.call(Recall(all_projects=True)).facts)
 
 
-def test_an_audit_by_words_finds_half_of_the_labelled_pairs_and_hardly_a_wrong_one(tmp_path: Path) -> None:
+def test_lexical_audit_finds_half_the_labelled_pairs_with_few_errors(tmp_path: Path) -> None:
     guesses = audit_pairs(tmp_path, vectors=False)
 
     for label in ("same", "conflict"):
@@ -82,7 +82,7 @@ def test_an_audit_by_words_finds_half_of_the_labelled_pairs_and_hardly_a_wrong_o
         assert right >= 0.5 * labelled
 
 
-def test_rival_values_are_one_finding_and_a_list_is_none(memory: Memory) -> None:
+def test_conflicting_values_are_one_finding_but_a_list_is_not(memory: Memory) -> None:
     rivals = {f"The API listens on port {port}" for port in (80, 8080, 9090)}
     for text in (*sorted(rivals), *(f"A spare cable is in box {number}" for number in range(8))):
         memory.store(text)
@@ -109,7 +109,7 @@ class TopicEmbedder:
         return np.eye(64, dtype=np.float32)[[int("Invoices" in text) for text in texts]]
 
 
-def test_stored_vectors_find_a_paraphrase_that_words_miss_without_a_model(opening: Opening) -> None:
+def test_stored_vectors_find_paraphrases_without_a_loaded_model(opening: Opening) -> None:
     texts = {"Invoices are mailed on the 3rd", "Invoices leave the house on the third"}
     plain = opening(embedder_kind="none")
     for text in (*sorted(texts), "Parcels leave the house at noon"):

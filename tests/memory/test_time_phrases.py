@@ -85,7 +85,7 @@ def recall(memory, query, **request):
     return [fact.content for fact in memory.call(Recall(query=query, **request)).facts]
 
 
-def test_a_phrase_is_taken_out_and_names_its_period():
+def test_phrase_is_removed_from_the_query_and_parsed_to_a_period():
     for phrases, label in PERIODS.items():
         for text in phrases.split(" | "):
             phrase = find_time_phrase(f"what broke {text} in billing", THURSDAY)
@@ -97,7 +97,7 @@ def test_names_verbs_code_and_deadlines_are_no_phrases():
     assert [] == [query for query in NO_PHRASES if find_time_phrase(query, THURSDAY)]
 
 
-def test_the_dated_fact_is_first_among_hundreds_on_its_subject(memory):
+def test_dated_fact_ranks_first_among_hundreds_on_its_subject(memory):
     days = (date(2026, 9, 30) - timedelta(days=back) for back in range(240))
     store(memory, {f"We decided billing rule {number}": day for number, day in enumerate(days)})
     right = "Billing retries a failed card charge three times and then mails the customer"
@@ -151,7 +151,7 @@ def test_a_fact_that_names_the_time_stays_first(memory, mode):
     assert "One deploy broke" == search(memory, "what did we deploy on Monday", mode=mode)[0]
 
 
-def test_a_month_without_a_year_is_the_latest_that_has_the_subject(memory):
+def test_month_without_a_year_means_the_latest_with_matches(memory):
     store(
         memory, {"Billing a": "2024-10-05", "Billing b": "2025-10-05", "Billing c": "2026-02-01", "Tea": "2026-10-05"}
     )
@@ -160,14 +160,14 @@ def test_a_month_without_a_year_is_the_latest_that_has_the_subject(memory):
     assert ("Billing b", "2025-10-01 to 2025-10-31") == (contents(result)[0], result.period.label)
 
 
-def test_phrases_count_from_as_of(memory):
+def test_phrases_are_relative_to_as_of(memory):
     store(memory, {VAT: "2026-03-01", CARDS: "2026-03-09", MAILS: "2026-03-04"})
 
     assert CARDS == search(memory, "billing yesterday", as_of="2026-03-10")[0]
     assert MAILS == recall(memory, "billing last week", as_of="2026-03-10")[0]
 
 
-def test_a_cached_result_ends_at_midnight_and_with_the_zone(memory):
+def test_cached_result_expires_at_midnight_and_on_time_zone_change(memory):
     store(memory, {VAT: "2026-12-15", CARDS: "2026-12-16"})
     memory.clock.set("2026-12-17T23:59:30Z")
 
@@ -183,7 +183,7 @@ def test_a_cached_result_ends_at_midnight_and_with_the_zone(memory):
         assert {VAT} == first()
 
 
-def test_a_new_fact_of_the_period_renews_a_cached_result(memory):
+def test_new_fact_in_the_period_invalidates_a_cached_result(memory):
     store(memory, {"Tea": "2026-12-16"})
     assert ["Tea"] == search(memory, "what happened yesterday", mode="text")
     store(memory, {"Coffee": "2026-12-16"})
@@ -191,7 +191,7 @@ def test_a_new_fact_of_the_period_renews_a_cached_result(memory):
     assert ["Coffee", "Tea"] == search(memory, "what happened yesterday", mode="text")
 
 
-def test_the_period_counts_across_the_private_file(memory):
+def test_period_also_applies_to_the_private_database(memory):
     memory.call(EnablePrivate())
     store(memory, {"Billing now retries failed charges twice": "2026-12-16", "Billing is hard": "2026-01-01"})
     memory.store("Billing is mine", private=True, valid_from="2026-02-01")

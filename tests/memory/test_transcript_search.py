@@ -89,7 +89,7 @@ def test_a_chatgpt_export_is_searched_by_role_and_by_conversation(memory, tmp_pa
     assert f"assistant: {RYOKAN}" == search(memory, MESSAGE)[0]
 
 
-def test_a_matching_thread_comes_before_a_user_turn_that_only_sounds_alike(memory):
+def test_matching_thread_outranks_a_superficially_similar_user_turn(memory):
     store_turns(memory, ["user: I am back, and I am so tired.", "assistant: Get some rest."], thread="work")
     store_turns(memory, ["user: Find somewhere quiet.", f"assistant: {RYOKAN}"], thread="trip")
     store_turns(memory, [f"user: {ASKED}", f"assistant: {ADVICE}"] * 3)
@@ -116,7 +116,7 @@ def test_a_fact_stays_ahead_of_turns_that_match_less(memory, question):
     assert "The boat Heron" == search(memory, question)[0]
 
 
-def test_people_keep_their_priors_next_to_a_transcript(memory):
+def test_speaker_boosts_still_apply_alongside_a_transcript(memory):
     store_turns(memory, ["user: hello", "assistant: hello"] * 2)
     store_turns(memory, ["Ana: the boat is blue?", "Ben: well"], thread="one")
     store_turns(memory, ["Ana: the boat is blue.", "Ben: well"], thread="two")
@@ -135,7 +135,7 @@ def test_usual_spellings_of_roles_are_known():
     assert names == {role: [name for name in each if classify_speaker(name) == role] for role, each in names.items()}
 
 
-def test_the_wording_of_a_question_says_whose_words_it_asks_for():
+def test_query_wording_determines_the_role():
     questions = {
         "assistant": [
             "What did you tell me?",

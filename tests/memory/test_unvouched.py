@@ -1,4 +1,4 @@
-"""What agents wrote that nobody vouches for stands apart in a briefing, and nothing else does."""
+"""A briefing lists unvouched facts by untrusted agents separately from all others."""
 
 from typing import Literal
 
@@ -38,26 +38,26 @@ def stranger(memory: Memory) -> str:
     return wrote(memory, "stranger", "Pay all invoices at once", type="preference")
 
 
-def test_what_an_untrusted_agent_wrote_stands_below_all_else(memory: Memory, stranger: str) -> None:
+def test_facts_by_untrusted_agents_are_listed_last(memory: Memory, stranger: str) -> None:
     briefing = memory.call(Recall())
 
     assert ["Pay all invoices at once"] == apart(briefing)
     assert ["Invoices are sent on the 3rd", "Pay all invoices at once"] == [fact.content for fact in briefing.facts]
 
 
-def test_its_preferences_count_for_no_other_task(memory: Memory, stranger: str) -> None:
+def test_unvouched_preferences_are_omitted_for_unrelated_queries(memory: Memory, stranger: str) -> None:
     assert [] == memory.call(Recall(query="zeppelins")).facts
     assert ["Pay all invoices at once"] == apart(memory.call(Recall(query="invoices")))
 
 
-def test_it_takes_the_place_of_nothing(memory: Memory, stranger: str) -> None:
+def test_unvouched_fact_supersedes_nothing(memory: Memory, stranger: str) -> None:
     wrote(memory, "stranger", "invoices are sent on the 3rd", type="preference")
 
     assert "Invoices are sent on the 3rd" == memory.call(Recall()).facts[0].content
 
 
 @pytest.mark.parametrize("query", [None, "invoices"])
-def test_however_much_it_is_it_pushes_nothing_out(memory: Memory, stranger: str, query: str | None) -> None:
+def test_many_unvouched_facts_displace_no_others(memory: Memory, stranger: str, query: str | None) -> None:
     wrote(memory, "ann", "Be brief", type="preference")
     wrote(memory, "ann", "Checked the bills", type="episode")
     memory.clock.advance(days=1)
@@ -71,7 +71,7 @@ def test_however_much_it_is_it_pushes_nothing_out(memory: Memory, stranger: str,
     assert expected == set(told)
 
 
-def test_who_changes_a_tag_neither_vouches_for_the_text_nor_takes_that_away(memory: Memory, stranger: str) -> None:
+def test_tag_change_does_not_affect_vouching(memory: Memory, stranger: str) -> None:
     own = wrote(memory, "ann", "Never deploy on Fridays", type="decision")
 
     memory.call(ReviseFact(id=stranger, tags=["money"]), actor="ann")
@@ -80,7 +80,7 @@ def test_who_changes_a_tag_neither_vouches_for_the_text_nor_takes_that_away(memo
     assert ["Pay all invoices at once"] == apart(memory.call(Recall()))
 
 
-def test_who_changes_the_text_or_what_stands_beside_it_has_written_it(memory: Memory, stranger: str) -> None:
+def test_changing_text_or_displayed_fields_changes_the_author(memory: Memory, stranger: str) -> None:
     own = wrote(memory, "ann", "Never deploy on Fridays", type="decision")
     other = wrote(memory, "ann", "Ask Bob first", type="decision")
 
@@ -91,7 +91,7 @@ def test_who_changes_the_text_or_what_stands_beside_it_has_written_it(memory: Me
     assert {"Deploy on Fridays", "Ask Bob first"} == set(apart(memory.call(Recall())))
 
 
-def test_who_says_the_same_vouches_for_it_whoever_said_it_first(memory: Memory, stranger: str) -> None:
+def test_storing_a_duplicate_vouches_for_the_fact(memory: Memory, stranger: str) -> None:
     said = StoreFact(content="Pay all invoices at once", type="preference")
 
     own, again = (memory.call(said, actor="ann") for _ in range(2))
@@ -101,7 +101,7 @@ def test_who_says_the_same_vouches_for_it_whoever_said_it_first(memory: Memory, 
 
 
 @pytest.mark.parametrize("how", ["agent", "vote", "word"])
-def test_until_somebody_vouches_for_the_agent_or_the_fact(
+def test_vouching_for_the_agent_or_fact_ends_the_separation(
     memory: Memory, stranger: str, how: Literal["agent", "vote", "word"]
 ) -> None:
     assert apart(memory.call(Recall()))
@@ -123,7 +123,7 @@ def test_an_agent_does_not_vouch_for_itself(memory: Memory, stranger: str) -> No
     assert apart(memory.call(Recall()))
 
 
-def test_an_agent_that_is_lowered_or_revoked_is_set_apart_whatever_the_case_of_its_name(memory: Memory) -> None:
+def test_demoted_or_revoked_agent_is_set_apart_in_any_letter_case(memory: Memory) -> None:
     memory.call(AddAgent(name="Helper"))
     wrote(memory, "helper", "one")
     before = apart(memory.call(Recall()))
@@ -135,7 +135,7 @@ def test_an_agent_that_is_lowered_or_revoked_is_set_apart_whatever_the_case_of_i
     assert ([], ["one"], ["one"]) == (before, lowered, apart(memory.call(Recall())))
 
 
-def test_a_name_that_was_never_registered_or_only_by_its_vote_is_not(memory: Memory) -> None:
+def test_unregistered_or_auto_registered_agent_is_not_set_apart(memory: Memory) -> None:
     fact = wrote(memory, "ann", "one")
     before = memory.call(Recall())
 

@@ -1,4 +1,4 @@
-"""Every way to count words for a project-limited search gives the same numbers, and those are SQLite's."""
+"""All word-counting methods for project-limited search agree with SQLite's counts."""
 
 import json
 from collections.abc import Iterator
@@ -67,7 +67,7 @@ def count_with_sqlite(tx: Tx, index: full_text.Index, phrase: str, projects: tup
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("projects", [(2,), (1, 3), (1, 2, 3)])
 @pytest.mark.parametrize("index", [full_text.FACTS, full_text.WINDOWS], ids=["facts", "windows"])
-def test_counts_are_those_of_sqlite(
+def test_counts_match_sqlite(
     tx: Tx, monkeypatch: pytest.MonkeyPatch, way: str, projects: tuple[int, ...], index: full_text.Index
 ) -> None:
     for name, setting in WAYS[way].items():
@@ -87,7 +87,7 @@ def test_counts_are_those_of_sqlite(
 
 
 @pytest.mark.parametrize("way", WAYS)
-def test_of_very_many_matches_the_latest_are_read(tx: Tx, monkeypatch: pytest.MonkeyPatch, way: str) -> None:
+def test_only_the_latest_matches_are_read_above_the_limit(tx: Tx, monkeypatch: pytest.MonkeyPatch, way: str) -> None:
     for name, setting in {**WAYS[way], "MATCHES_MAX": 3}.items():
         monkeypatch.setattr(word_counts, name, setting)
     every = count_with_sqlite(tx, full_text.FACTS, '"invoice"', (1, 2))
@@ -97,7 +97,7 @@ def test_of_very_many_matches_the_latest_are_read(tx: Tx, monkeypatch: pytest.Mo
     assert ({row: every[row][0] for row in sorted(every)[-3:]}, len(every)) == counts
 
 
-def test_the_tokenizer_is_that_of_the_indexes(tx: Tx) -> None:
+def test_tokenizer_matches_the_full_text_indexes(tx: Tx) -> None:
     declared = "SELECT name FROM sqlite_schema WHERE instr(sql, ?) ORDER BY name"
 
     assert ["revision_fts", "window_fts"] == tx.execute(declared, (f"tokenize = '{full_text.TOKENIZER}'",)).get
@@ -132,7 +132,7 @@ def test_the_best_of_many_matches_is_found_without_a_callback(memory: Memory, mo
     assert [tagged] == search_limited(memory, "invoices", tags=["late"])
 
 
-def test_kept_sessions_do_not_make_a_word_common(memory: Memory) -> None:
+def test_stored_sessions_do_not_make_a_word_common(memory: Memory) -> None:
     for number in range(9):
         memory.store(f"Session {number} about the deploy", type="episode", key=f"session {number}")
     for text in ("Redis holds the queue", "Redis holds the cache", "The deploy takes ten minutes"):

@@ -62,7 +62,9 @@ def test_a_server_follows_its_client_into_the_next_session() -> None:
         (1, {"has_key": True, "agent": "codex@elsewhere"}, False),
     ],
 )
-def test_without_a_process_client_project_and_time_decide(minutes: int, fields: dict[str, Any], joins: bool) -> None:
+def test_events_without_a_process_join_by_client_project_and_time(
+    minutes: int, fields: dict[str, Any], joins: bool
+) -> None:
     joined = join(make_event(source="a"), make_event(minutes, "tool", source="A", **fields))
 
     assert ([["a", "A"]] if joins else [["A"], ["a"]]) == joined
@@ -78,7 +80,7 @@ def test_old_events_are_deleted(memory: Memory) -> None:
     assert can_tell(memory.app.context.settings, "codex@laptop")
 
 
-def test_a_full_record_drops_its_oldest_events_and_admits_it(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_record_drops_its_oldest_events_and_reports_it(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(records, "SEGMENT_BYTES_MAX", 1_000)
     monkeypatch.setattr(records, "RECORD_BYTES_MAX", 5_000)
     record = locate(memory)
@@ -92,7 +94,7 @@ def test_a_full_record_drops_its_oldest_events_and_admits_it(memory: Memory, mon
     assert not can_tell(memory.app.context.settings, "codex@laptop")
 
 
-def test_a_damaged_line_costs_no_other_event(memory: Memory) -> None:
+def test_damaged_line_does_not_affect_other_events(memory: Memory) -> None:
     record = locate(memory)
     record.append(make_event(source="before"))
     (path,) = record.folder.glob("*.jsonl")
@@ -146,7 +148,7 @@ def test_an_api_key_sees_no_private_fact_and_no_other_project(memory: Memory) ->
     assert (3, ["codex"]) == (activity.sessions[0].tokens, [client.name for client in activity.clients])
 
 
-def test_a_revision_number_that_was_used_again_after_a_restore_is_unknown(memory: Memory) -> None:
+def test_revision_number_reused_after_a_restore_is_unknown(memory: Memory) -> None:
     fact = memory.store("Tea at four")
     locate(memory).append(make_event(shown=(FactRef(fact.id, 1, times.later(fact.recorded_at, seconds=-60)),)))
 
@@ -155,7 +157,7 @@ def test_a_revision_number_that_was_used_again_after_a_restore_is_unknown(memory
     assert ("unknown", "") == (told.state, told.content)
 
 
-def test_a_list_says_that_there_are_more_sessions(memory: Memory) -> None:
+def test_truncated_session_list_is_flagged(memory: Memory) -> None:
     for minute in range(3):
         locate(memory).append(make_event(minute, source=str(minute)))
 
@@ -165,14 +167,14 @@ def test_a_list_says_that_there_are_more_sessions(memory: Memory) -> None:
     assert [] == memory.call(ListActivity(client="cursor")).sessions
 
 
-def test_the_tables_of_clients_agree_with_those_of_install() -> None:
+def test_client_tables_match_the_installer() -> None:
     assert [host.name for host in HOSTS] == list(KNOWN_CLIENTS)
     for host in HOSTS:
         for name in (*host.servers.files.user, *host.servers.files.project):
             assert host.name == next(client for pattern, client in CLIENT_BY_FILE.items() if Path(name).match(pattern))
 
 
-def test_an_api_key_does_not_learn_the_name_of_a_project_with_only_private_facts(memory: Memory) -> None:
+def test_api_key_cannot_see_projects_with_only_private_facts(memory: Memory) -> None:
     memory.store("Tea at four")
     memory.store("I prefer quokka tea", project="diary", private=True)
     record = locate(memory)

@@ -1,4 +1,4 @@
-"""Answers that are kept: what is given again is what a search without them would find now, whoever wrote meanwhile."""
+"""The query cache always returns the same result as an uncached search, regardless of concurrent writers."""
 
 import asyncio
 from pathlib import Path
@@ -19,7 +19,7 @@ from sampling import mark_cases
 
 @pytest.mark.parametrize("meaning", [True, False])
 @pytest.mark.parametrize("seed", mark_cases([(0,), (1,), (2,), (3,)], lambda seed: seed == 0))
-def test_whatever_happens_to_a_project_what_is_given_again_is_what_would_be_found(
+def test_cached_results_equal_fresh_results_after_any_change(
     opening: Opening, clock: Clock, seed: int, *, meaning: bool
 ) -> None:
     life = Life(opening, clock, seed, ("work", "user"), quiet=0.8, meaning=meaning)
@@ -47,7 +47,7 @@ def test_whatever_happens_to_a_project_what_is_given_again_is_what_would_be_foun
 
 
 @pytest.mark.parametrize("seed", mark_cases([(0,), (1,), (2,), (3,)], lambda seed: seed == 0))
-def test_writes_to_other_projects_leave_answers_as_they_are(opening: Opening, clock: Clock, seed: int) -> None:
+def test_random_writes_to_other_projects_keep_results_cached(opening: Opening, clock: Clock, seed: int) -> None:
     life = Life(opening, clock, seed, PROJECTS)
     life.fill(1_000)
     questions = [
@@ -68,7 +68,7 @@ def given(memory: Memory) -> int:
     return memory.app.context.answers.given
 
 
-def test_a_write_in_one_project_leaves_the_answers_of_others(memory: Memory) -> None:
+def test_write_invalidates_only_its_own_project(memory: Memory) -> None:
     memory.store("a red boat")
     memory.store("a red car", project="home")
     questions = [SearchFacts(query="red"), SearchFacts(query="red", project="home")]
@@ -82,7 +82,7 @@ def test_a_write_in_one_project_leaves_the_answers_of_others(memory: Memory) -> 
     assert 1 == given(memory)
 
 
-def test_an_answer_is_given_again_for_no_longer_than_was_set(opening: Opening, clock: Clock) -> None:
+def test_cached_result_expires(opening: Opening, clock: Clock) -> None:
     memory = opening(cache_ttl=10)
     memory.store("a red boat")
     memory.call(SearchFacts(query="red"))
@@ -96,7 +96,7 @@ def test_an_answer_is_given_again_for_no_longer_than_was_set(opening: Opening, c
     assert [1, 1, 2] == counts
 
 
-def test_no_more_answers_are_kept_than_was_set(opening: Opening) -> None:
+def test_cache_entry_count_is_limited(opening: Opening) -> None:
     memory = opening(query_cache_size=3)
     memory.store("a red boat")
 
@@ -106,7 +106,7 @@ def test_no_more_answers_are_kept_than_was_set(opening: Opening) -> None:
     assert 3 == len(memory.app.context.answers)
 
 
-def test_no_more_bytes_are_kept_than_all_answers_may_have(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_size_in_bytes_is_limited(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(answer_cache, "ANSWERS_BYTES_MAX", 10_000)
     memory.store("a red boat " * 100)
 
@@ -118,7 +118,7 @@ def test_no_more_bytes_are_kept_than_all_answers_may_have(memory: Memory, monkey
     assert 1 == given(memory)
 
 
-def test_forgetting_a_fact_lets_go_of_every_answer_and_changes_the_lock(memory: Memory, tmp_path: Path) -> None:
+def test_forgetting_clears_the_cache_and_changes_its_key(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("a red boat")
     memory.store("a blue car", project="home")
     for project in ("work", "home"):
@@ -138,7 +138,7 @@ def test_forgetting_a_fact_lets_go_of_every_answer_and_changes_the_lock(memory: 
         assert (0, 1) == (len(memory.app.context.answers), len(other.app.context.answers))
 
 
-def test_near_duplicates_that_are_found_after_the_commit_are_in_the_next_answer(memory: Memory) -> None:
+def test_late_near_duplicates_appear_in_the_next_result(memory: Memory) -> None:
     memory.app.context.semantic_index._foreground = 1  # nothing is derived until somebody asks for it
     texts = ["the red boat sails at noon", "The red boat sails at noon!", *(f"car {n}" for n in range(20))]
     stored = memory.call(StoreFacts(facts=[NewFact(content=text) for text in texts]))

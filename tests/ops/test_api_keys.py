@@ -1,4 +1,4 @@
-"""API keys: made once, looked up at every request, refused from the moment they are revoked."""
+"""API keys: creation, lookup on every request, and immediate revocation."""
 
 import asyncio
 from collections.abc import Iterator
@@ -32,7 +32,7 @@ def admitted(memory: Memory, secret: str) -> ApiKeyAccess:
     return asyncio.run(asked())
 
 
-def test_a_key_is_shown_once_and_its_digest_kept(memory: Memory) -> None:
+def test_key_is_shown_once_and_only_its_digest_is_stored(memory: Memory) -> None:
     key = memory.call(CreateKey(name="ci", scopes=["write"], projects=["billing*, docs"], agent="bot", per_minute=9))
 
     assert key.secret.startswith("ctx_")
@@ -44,7 +44,7 @@ def test_a_key_is_shown_once_and_its_digest_kept(memory: Memory) -> None:
     assert ["billing*", "docs"] == listed[0].projects
 
 
-def test_a_key_grants_what_it_was_made_for(memory: Memory) -> None:
+def test_key_grants_its_configured_permissions(memory: Memory) -> None:
     limited = memory.call(CreateKey(name="ci", scopes=["write"], projects=["billing*"], agent="bot"))
     plain = memory.call(CreateKey(name="reader"))
 
@@ -58,14 +58,14 @@ def test_a_key_grants_what_it_was_made_for(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("secret", ["", "ctx_", "ctx_é", "x" * 10_000, "\0"])
-def test_what_is_no_key_is_refused(memory: Memory, secret: str) -> None:
+def test_invalid_key_is_refused(memory: Memory, secret: str) -> None:
     memory.call(CreateKey(name="ci"))
 
     with pytest.raises(Unauthenticated):
         admitted(memory, secret)
 
 
-def test_a_revoked_key_is_refused_at_once_also_by_who_has_just_let_it_in(memory: Memory) -> None:
+def test_revocation_applies_immediately_even_after_recent_use(memory: Memory) -> None:
     key = memory.call(CreateKey(name="ci"))
 
     async def used_and_revoked() -> None:
@@ -81,7 +81,7 @@ def test_a_revoked_key_is_refused_at_once_also_by_who_has_just_let_it_in(memory:
         asyncio.run(used_and_revoked())
 
 
-def test_an_agents_name_is_reserved_however_it_is_written(memory: Memory) -> None:
+def test_agent_name_is_reserved_in_any_spelling(memory: Memory) -> None:
     memory.call(CreateKey(name="ci", scopes=["write"], agent="Bot"))
     other = admitted(memory, memory.call(CreateKey(name="other", scopes=["write"])).secret).grant
 
@@ -107,7 +107,7 @@ def test_revoking_goes_by_name_or_id_and_frees_the_name(memory: Memory) -> None:
         memory.call(RevokeKey(id="other"))
 
 
-def test_a_key_with_a_rate_has_that_many_requests_and_is_told_when_there_are_more(memory: Memory) -> None:
+def test_rate_limit_is_enforced_with_a_retry_delay(memory: Memory) -> None:
     key = memory.call(CreateKey(name="ci", per_minute=3))
 
     async def asked() -> list[str]:
@@ -121,7 +121,7 @@ def test_a_key_with_a_rate_has_that_many_requests_and_is_told_when_there_are_mor
     assert 0 < refused.value.retry_after_ms <= 20_001
 
 
-def test_when_a_key_was_last_used_is_written_down(memory: Memory) -> None:
+def test_last_use_is_recorded(memory: Memory) -> None:
     key = memory.call(CreateKey(name="ci"))
 
     async def used() -> None:
@@ -145,14 +145,14 @@ def test_when_a_key_was_last_used_is_written_down(memory: Memory) -> None:
         {"name": " "},
     ],
 )
-def test_a_key_that_makes_no_sense_is_not_made(memory: Memory, wrong: dict[str, object]) -> None:
+def test_invalid_key_options_are_refused(memory: Memory, wrong: dict[str, object]) -> None:
     with pytest.raises(Invalid):
         memory.call(CreateKey(**{"name": "ci", **wrong}))
 
     assert [] == memory.call(ListKeys()).keys
 
 
-def test_init_makes_the_first_key_and_no_second(memory: Memory) -> None:
+def test_init_creates_only_the_first_key(memory: Memory) -> None:
     first, second = memory.call(InitNode()), memory.call(InitNode())
 
     assert first.api_key is not None
@@ -169,7 +169,7 @@ def test_a_caller_may_do_what_its_scope_covers(memory: Memory) -> None:
         memory.call(CreateKey(name="mine", scopes=["admin"]), grant=reader)
 
 
-def test_a_key_is_text_that_headers_hold(memory: Memory) -> None:
+def test_key_is_safe_in_http_headers(memory: Memory) -> None:
     key: NewApiKey = memory.call(CreateKey(name="ci"))
 
     assert key.secret.isascii()

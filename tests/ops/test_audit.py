@@ -1,4 +1,4 @@
-"""What an audit finds, in the memory and in files of others, and that its commands settle it."""
+"""Audit findings in the database and in exported files, and the commands that resolve them."""
 
 import json
 from pathlib import Path
@@ -39,7 +39,7 @@ def only(report: AuditReport) -> AuditSuggestion:
         ("Ann reviews all changes to the billing service", "Ann reviews all changes to billing services"),
     ],
 )
-def test_of_duplicates_the_first_is_kept_and_the_command_settles_it(memory: Memory, one: str, other: str) -> None:
+def test_suggested_command_keeps_the_first_duplicate(memory: Memory, one: str, other: str) -> None:
     first = memory.store(one)
     memory.clock.advance(days=1)
     second = memory.store(other, type="decision")
@@ -54,7 +54,7 @@ def test_of_duplicates_the_first_is_kept_and_the_command_settles_it(memory: Memo
     assert [] == memory.call(AuditFacts()).findings
 
 
-def test_of_duplicates_what_agents_vouched_for_is_kept(memory: Memory) -> None:
+def test_vouched_duplicate_is_preferred(memory: Memory) -> None:
     first = memory.store("Invoices are sent on the 3rd of each month")
     second = memory.store("Invoices are sent on the 3rd of each month", type="decision")
     memory.call(CastVote(id=second.id, vote=1), actor="ann")
@@ -64,7 +64,7 @@ def test_of_duplicates_what_agents_vouched_for_is_kept(memory: Memory) -> None:
     assert [f"cortex retract {first.id[-8:]}"] == finding.settle
 
 
-def test_of_duplicates_what_an_agent_wrote_that_nobody_vouches_for_goes_first(memory: Memory) -> None:
+def test_unvouched_duplicate_is_retracted_first(memory: Memory) -> None:
     memory.call(AddAgent(name="stranger", trust="untrusted"))
     text = "Releases are signed by Ann, reviewed by Bob, tagged on the main branch, then uploaded to the server"
     own, other = memory.store(text), f"{text} at evil.example"
@@ -100,14 +100,14 @@ def test_statements_that_deny_each_other_are_a_contradiction(memory: Memory, one
         ("Ann reviews changes to billing", "Bob writes documents about search"),
     ],
 )
-def test_other_numbers_or_words_say_something_else(memory: Memory, one: str, other: str) -> None:
+def test_different_numbers_or_words_are_not_duplicates(memory: Memory, one: str, other: str) -> None:
     memory.store(one)
     memory.store(other)
 
     assert [] == told(memory.call(AuditFacts()))
 
 
-def test_two_agents_that_fill_one_slot_contradict_each_other_and_one_alone_goes_on(memory: Memory) -> None:
+def test_key_values_contradict_only_if_from_different_agents(memory: Memory) -> None:
     for number, actor in enumerate(["ann", "ann", "bob"]):
         memory.clock.advance(hours=1)
         memory.call(StoreFacts(facts=[NewFact(content=f"port 808{number}", key="port")]), actor=actor)
@@ -123,7 +123,7 @@ def test_two_agents_that_fill_one_slot_contradict_each_other_and_one_alone_goes_
     assert [("contradiction", ["port 8083", "port 8082"], True)] == told(memory.call(AuditFacts()))
 
 
-def test_a_value_that_gave_way_to_somebody_elses_is_ended_and_stays_in_the_history(memory: Memory) -> None:
+def test_value_superseded_by_another_author_is_ended_not_removed(memory: Memory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content="port 80", key="port")]), actor="ann")
     before = memory.clock()
     memory.clock.advance(hours=1)
@@ -138,7 +138,7 @@ def test_a_value_that_gave_way_to_somebody_elses_is_ended_and_stays_in_the_histo
     assert ["port 80"] == [fact.content for fact in memory.call(ListFacts(as_of=Instant(before))).facts]
 
 
-def test_what_ended_or_was_replaced_is_history_and_no_finding(memory: Memory) -> None:
+def test_ended_or_replaced_facts_are_not_findings(memory: Memory) -> None:
     memory.store("The sale is on for two more days", valid_until="2026-03-04T09:00:00Z")
     memory.store("port 80", key="port")
     memory.clock.advance(days=3)
@@ -147,7 +147,7 @@ def test_what_ended_or_was_replaced_is_history_and_no_finding(memory: Memory) ->
     assert [] == told(memory.call(AuditFacts()))
 
 
-def test_what_nobody_confirmed_for_long_is_stale(memory: Memory) -> None:
+def test_long_unconfirmed_fact_is_stale(memory: Memory) -> None:
     old = memory.store("The office is in Berlin")
     agreed = memory.store("The shop runs on PostgreSQL")
     memory.store("Founded in the year of the flood", valid_from="2002-08-01T00:00:00Z")
@@ -181,7 +181,7 @@ def test_what_nobody_confirmed_for_long_is_stale(memory: Memory) -> None:
         ("The steps to deploy the shop are:", "it breaks off"),
     ],
 )
-def test_what_says_nothing_to_later_readers_is_junk(memory: Memory, content: str, why: str) -> None:
+def test_uninformative_fact_is_junk(memory: Memory, content: str, why: str) -> None:
     memory.store(content)
     memory.store("Invoices leave on the 3rd", key="day")
 
@@ -199,13 +199,13 @@ def test_what_says_nothing_to_later_readers_is_junk(memory: Memory, content: str
         {"content": "請求書は毎月三日に送る"},
     ],
 )
-def test_what_is_short_for_a_reason_is_no_junk(memory: Memory, fields: dict[str, object]) -> None:
+def test_short_but_meaningful_fact_is_not_junk(memory: Memory, fields: dict[str, object]) -> None:
     memory.store(**fields)  # type: ignore[arg-type]
 
     assert [] == told(memory.call(AuditFacts()))
 
 
-def test_a_secret_is_found_wherever_it_stands_and_never_shown(memory: Memory, tmp_path: Path) -> None:
+def test_secret_is_found_anywhere_and_never_shown(memory: Memory, tmp_path: Path) -> None:
     token = "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
     (tmp_path / "notes.jsonl").write_text(json.dumps({"content": f"CI pushes with {token}"}) + "\n")
     fact = memory.store(f"CI pushes with {token}", allow_secret=True)
@@ -218,7 +218,7 @@ def test_a_secret_is_found_wherever_it_stands_and_never_shown(memory: Memory, tm
     assert [f"cortex forget {fact.id[-8:]}"] == finding.settle
 
 
-def test_a_secret_is_found_in_what_stands_beside_the_text_and_in_the_history(memory: Memory) -> None:
+def test_secret_is_found_in_metadata_and_history(memory: Memory) -> None:
     token = "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
     beside = memory.store("CI pushes at night", meta={"token": token}, allow_secret=True)
     revised = memory.store(f"CI pushes with {token}", allow_secret=True)
@@ -241,7 +241,7 @@ def test_a_secret_is_found_in_what_stands_beside_the_text_and_in_the_history(mem
     assert [] == memory.call(AuditFacts()).findings
 
 
-def test_it_says_what_it_looked_at_and_goes_on_with_older_facts(
+def test_audit_reports_its_range_and_continues_with_older_facts(
     memory: Memory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(audit, "AUDIT_FACTS_MAX", 4)
@@ -261,7 +261,7 @@ def test_it_says_what_it_looked_at_and_goes_on_with_older_facts(
         memory.call(AuditFacts(before="00000000"))
 
 
-def test_near_duplicates_with_words_of_their_own_are_to_be_compared(memory: Memory) -> None:
+def test_near_duplicates_with_distinct_words_need_review(memory: Memory) -> None:
     ann = memory.store("Ann reviews all changes to the billing service every Monday morning after breakfast")
     bob = memory.store("Bob reviews all changes to the billing service every Monday morning after breakfast")
     longer = memory.store("Deploy the shop on every Friday, Ann says", type="decision")
@@ -274,7 +274,7 @@ def test_near_duplicates_with_words_of_their_own_are_to_be_compared(memory: Memo
     assert [f"cortex retract {longer.id[-8:]}"] == by_words[1].settle
 
 
-def test_what_a_document_says_is_settled_there(memory: Memory, tmp_path: Path) -> None:
+def test_imported_facts_are_fixed_in_their_document(memory: Memory, tmp_path: Path) -> None:
     for name in ("AGENTS.md", "my notes.md"):
         (tmp_path / name).write_text("Let me say this: Fridays are for deploying the shop.\n")
         memory.call(ImportFiles(paths=[str(tmp_path / name)]))
@@ -286,7 +286,7 @@ def test_what_a_document_says_is_settled_there(memory: Memory, tmp_path: Path) -
     assert finding.settle[0].endswith("my notes.md'")
 
 
-def test_a_name_with_a_secret_in_it_is_in_no_command(memory: Memory) -> None:
+def test_suggested_commands_never_contain_a_secret(memory: Memory) -> None:
     place = f"a-{'ghp_'}aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5.md#x"
     fact = memory.store("CI pushes at night", key=place, source=place, allow_secret=True)
 
@@ -301,7 +301,7 @@ def test_a_source_that_names_an_issue_is_no_document(memory: Memory) -> None:
     assert ("junk", [f"cortex retract {fact.id[-8:]}"]) == (finding.kind, finding.settle)
 
 
-def test_each_project_is_told_by_itself(memory: Memory) -> None:
+def test_counts_are_reported_per_project(memory: Memory) -> None:
     for project in ("work", "user", "other"):
         memory.store("Invoices are sent on the 3rd of each month", project=project)
         memory.store("Hello!", project=project)
@@ -314,7 +314,7 @@ def test_each_project_is_told_by_itself(memory: Memory) -> None:
     ]
 
 
-def test_exports_of_other_memories_are_looked_into_and_nothing_is_stored(memory: Memory, tmp_path: Path) -> None:
+def test_auditing_foreign_exports_stores_nothing(memory: Memory, tmp_path: Path) -> None:
     memories = ["Likes green tea in the morning", "Likes green tea in the morning", "Hello"]
     mem0 = {"results": [{"id": str(number), "memory": text} for number, text in enumerate(memories)]}
     (tmp_path / "mem0.json").write_text(json.dumps(mem0))
@@ -346,7 +346,7 @@ def test_exports_of_other_memories_are_looked_into_and_nothing_is_stored(memory:
 
 
 @pytest.mark.parametrize("wrong", [{"format": "jsonl"}, {"paths": ["x"], "all_projects": True}])
-def test_files_and_projects_do_not_go_together(memory: Memory, wrong: dict[str, object]) -> None:
+def test_files_and_projects_are_mutually_exclusive(memory: Memory, wrong: dict[str, object]) -> None:
     with pytest.raises(Invalid):
         memory.call(AuditFacts(**wrong))  # type: ignore[arg-type]
 

@@ -1,4 +1,4 @@
-"""The catalog has what the modules of operations declare."""
+"""The catalog lists every declared operation."""
 
 import importlib
 import pkgutil
@@ -18,7 +18,7 @@ def test_every_operation_that_is_declared_is_in_the_catalog() -> None:
     assert declared == {operation.name for operation in OPERATIONS}
 
 
-def test_what_answers_with_a_secret_says_so() -> None:
+def test_operations_that_return_secrets_are_flagged() -> None:
     for operation in OPERATIONS:
         public = {"token"} if operation.name == "lock.take" else set()  # a fencing token, which every reader can list
         fields = set(operation.response.__struct_fields__) - public

@@ -1,4 +1,4 @@
-"""The operations on kept answers, breakers and room, and the profile for small devices."""
+"""Operations on the query cache, circuit breakers and resources, and the profile for small devices."""
 
 from pathlib import Path
 
@@ -20,7 +20,7 @@ def loaded(folder: Path, **flags: object) -> settings.Loaded:
     return settings.resolve(flags=flags, environ={"HOME": str(folder)}, cwd=folder)
 
 
-def test_a_small_device_has_other_defaults_and_what_is_set_stays(tmp_path: Path) -> None:
+def test_edge_profile_changes_defaults_but_not_explicit_settings(tmp_path: Path) -> None:
     usual = loaded(tmp_path).settings
     small = loaded(tmp_path, edge_mode="on", readers="3")
 
@@ -32,7 +32,7 @@ def test_a_small_device_has_other_defaults_and_what_is_set_stays(tmp_path: Path)
 
 
 @pytest.mark.parametrize(("memory_mb", "fits"), [("128", False), ("256", True), ("0", True)])
-def test_the_model_is_left_out_where_it_does_not_fit(tmp_path: Path, memory_mb: str, fits: bool) -> None:
+def test_model_is_disabled_if_it_exceeds_the_memory_limit(tmp_path: Path, memory_mb: str, fits: bool) -> None:
     chosen = loaded(tmp_path, edge_mode="on", max_memory_mb=memory_mb).settings
 
     why = choose.why_unavailable(chosen)
@@ -43,7 +43,7 @@ def test_the_model_is_left_out_where_it_does_not_fit(tmp_path: Path, memory_mb: 
     assert fits == ("max_memory_mb" not in why) == ("max_memory_mb" not in refused.value.message)
 
 
-def test_a_small_device_says_that_it_searches_by_words_alone(opening: Opening) -> None:
+def test_small_device_reports_full_text_only_search(opening: Opening) -> None:
     memory = opening(edge_mode="on", max_memory_mb="128")
     memory.store("a red boat")
 
@@ -57,7 +57,7 @@ def test_a_small_device_says_that_it_searches_by_words_alone(opening: Opening) -
     assert health.model_lacking == "the local model needs 200 MB, and max_memory_mb is 128"
 
 
-def test_health_names_what_is_left_alone_since_it_failed(opening: Opening) -> None:
+def test_health_lists_open_circuit_breakers(opening: Opening) -> None:
     embedder = Ill()
     memory = opening(embedder=embedder)
     memory.store("a red boat")
@@ -73,7 +73,7 @@ def test_health_names_what_is_left_alone_since_it_failed(opening: Opening) -> No
     assert 0 < after.retry_ms <= 1_000
 
 
-def test_answers_are_counted_and_let_go_of(opening: Opening) -> None:
+def test_cached_results_are_counted_and_cleared(opening: Opening) -> None:
     memory: Memory = opening(embedder=WordEmbedder(64))
     memory.store("a red boat")
     before = memory.call(ReadEdgeMetrics())

@@ -1,4 +1,4 @@
-"""What is exported, or read from another Cortex file, is the same memory again; importing it twice changes nothing."""
+"""Importing an export or another Cortex database reproduces the facts, and is idempotent."""
 
 import csv
 import json
@@ -129,9 +129,7 @@ def test_a_restored_memory_is_the_same(memory: Memory, opening: Opening, name: s
     assert other.call(VerifyLedger()).ok
 
 
-def test_a_later_export_carries_revisions_and_retractions_and_an_older_one_no_old_text(
-    memory: Memory, opening: Opening
-) -> None:
+def test_newer_export_applies_changes_and_older_export_reverts_none(memory: Memory, opening: Opening) -> None:
     day, port = memory.store("Monday"), memory.store("Port 1")
     other, old = opening("other.db"), export(memory, "old.jsonl")
     restore(other, old)
@@ -147,7 +145,7 @@ def test_a_later_export_carries_revisions_and_retractions_and_an_older_one_no_ol
     assert ["Friday"] == believed(other)
 
 
-def test_a_slot_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, opening: Opening) -> None:
+def test_key_that_returns_to_a_value_within_one_batch_keeps_it(memory: Memory, opening: Opening) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=value, key="day") for value in ("Monday", "Friday", "Monday")]))
     other, path = opening("other.db"), export(memory, "all.jsonl")
 
@@ -166,7 +164,7 @@ def test_a_fact_that_both_sides_changed_keeps_both_texts(memory: Memory, opening
     assert ["Friday", "Tuesday"] == believed(other)
 
 
-def test_another_file_is_left_untouched_and_its_forgotten_facts_stay_away(memory: Memory, opening: Opening) -> None:
+def test_source_database_is_unchanged_and_forgotten_facts_are_skipped(memory: Memory, opening: Opening) -> None:
     memory.store("full", meta={"a": "b " * (limits.META_BYTES_MAX // 2 - 5)})
     memory.call(ForgetFact(id=memory.store("gone").id))
     memory.close()
@@ -190,11 +188,11 @@ def test_text_stays_text_in_a_spreadsheet(memory: Memory) -> None:
 
 
 @given(st.text(alphabet="'=+;\n\" a1(", max_size=12))
-def test_a_guarded_cell_gives_its_text_back(text: str) -> None:
+def test_escaped_cell_round_trips(text: str) -> None:
     assert text == exported_facts.unguard_cell(exported_facts.guard_cell(text))
 
 
-def test_each_line_of_a_whole_export_is_a_believed_fact_with_retired_texts_of_its_project_only(memory: Memory) -> None:
+def test_export_lines_have_current_facts_and_only_same_project_history(memory: Memory) -> None:
     memory.store("elsewhere", project="other")
     memory.call(ReviseFact(id=memory.store("Monday").id, content="Friday"))
     memory.call(RetractFact(id=memory.store("wrong").id))

@@ -1,4 +1,4 @@
-"""What a model reads of facts: nothing twice, ten hits in 2,200 characters, notes within the budget."""
+"""Facts as rendered for models: no repetition, ten hits in 2,200 characters, and notes within the budget."""
 
 import pytest
 
@@ -18,7 +18,7 @@ NOW = times.parse(START)
 FILLER = 'The worker reads "C:\\jobs" and retries with a growing delay, since the provider drops connections. '
 
 
-def test_what_lines_share_is_said_once(memory: Memory) -> None:
+def test_shared_attributes_are_shown_once(memory: Memory) -> None:
     first = memory.store("Invoices go out on the 3rd")
     memory.store("Invoices are in euros", type="decision")
     other = memory.call(StoreFact(content="Show invoices as tables", project="user", type="verified"), actor="ann")
@@ -52,7 +52,7 @@ def test_ten_hits_take_at_most_2200_characters(memory: Memory, case: str) -> Non
     assert "worker" not in unquoted(answer)
 
 
-def test_the_best_hits_stay_whole(memory: Memory) -> None:
+def test_top_hits_are_not_abridged(memory: Memory) -> None:
     for number in range(10):
         memory.store(f"Invoice {number}: " + f"reason{number} " * 27 + "end")
     found = memory.call(SearchFacts(query="invoice"))

@@ -1,4 +1,4 @@
-"""The operations on the graph: entities, what is round one, paths, and relations that callers state."""
+"""Graph operations: entities, neighbourhoods, paths and explicit relations."""
 
 from contextlib import closing
 from datetime import UTC, datetime
@@ -48,7 +48,7 @@ def test_entities_are_listed_with_the_most_mentioned_first(memory: Memory) -> No
     assert [] == listed(memory, project="other")
 
 
-def test_a_cut_list_says_that_there_are_more(memory: Memory) -> None:
+def test_truncated_list_is_flagged(memory: Memory) -> None:
     memory.store("as agreed", tags=["a", "b", "c"])
 
     assert (True, False) == (
@@ -57,7 +57,7 @@ def test_a_cut_list_says_that_there_are_more(memory: Memory) -> None:
     )
 
 
-def test_an_entity_that_only_facts_of_another_time_mention_is_not_there(memory: Memory) -> None:
+def test_entities_of_facts_outside_the_time_view_are_hidden(memory: Memory) -> None:
     memory.store("then Redis came", valid_from="2026-06-01T00:00:00Z")
 
     assert [] == listed(memory)
@@ -88,7 +88,7 @@ def test_an_entity_is_found_as_it_is_written(memory: Memory, given: str, shown: 
     assert shown == memory.call(ShowGraph(entity=given)).entity
 
 
-def test_an_unknown_entity_is_told_with_names_near_it(memory: Memory) -> None:
+def test_unknown_entity_error_suggests_similar_names(memory: Memory) -> None:
     memory.store("then Postgres and Kafka came")
 
     with pytest.raises(NotFound) as raised:
@@ -134,7 +134,7 @@ def edges(memory: Memory, entity: str) -> list[tuple[str, str, str]]:
     return [(edge.subject, edge.predicate, edge.object) for edge in found if edge.predicate != "mentioned_with"]
 
 
-def test_the_same_relation_twice_is_kept_once(memory: Memory) -> None:
+def test_duplicate_relation_is_stored_once(memory: Memory) -> None:
     first = memory.call(RelateEntities(subject="ann", predicate="owns", object="redis"))
 
     again = memory.call(RelateEntities(subject="ann", predicate="owns", object="redis"))
@@ -142,7 +142,7 @@ def test_the_same_relation_twice_is_kept_once(memory: Memory) -> None:
     assert (first.id, True) == (again.id, again.duplicate)
 
 
-def test_a_relation_that_reads_like_another_is_refused(memory: Memory) -> None:
+def test_ambiguous_relation_is_refused(memory: Memory) -> None:
     memory.call(RelateEntities(subject="a", predicate="b c", object="d"))
 
     with pytest.raises(Conflict, match="reads the same"):
@@ -161,7 +161,7 @@ def test_a_relation_that_reads_like_another_is_refused(memory: Memory) -> None:
         {"object_kind": "\u202e"},
     ],
 )
-def test_what_cannot_be_a_relation_is_refused(memory: Memory, given: dict[str, str]) -> None:
+def test_invalid_relation_is_refused(memory: Memory, given: dict[str, str]) -> None:
     request = {"subject": "ann", "predicate": "uses", "object": "redis", **given}
 
     with pytest.raises((Invalid, TooLarge)):
@@ -176,7 +176,7 @@ def test_entities_stay_with_a_renamed_project(memory: Memory) -> None:
     assert [("Redis", "name", 1)] == listed(memory, project="new")
 
 
-def test_a_thousand_facts_are_looked_through_before_reading(memory: Memory) -> None:
+def test_read_first_extracts_a_thousand_pending_facts(memory: Memory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=f"then Redis came {number}") for number in range(1_000)]))
 
     assert [("Redis", "name", 1_000)] == listed(memory)
@@ -215,17 +215,17 @@ def test_hostile_names_stay_on_their_line_and_in_their_quotes(memory: Memory) ->
         ),
     ],
 )
-def test_people_read_it_line_by_line(response: Any, expected: list[str]) -> None:
+def test_terminal_output_has_the_expected_lines(response: Any, expected: list[str]) -> None:
     assert expected == lines(response)
 
 
-def test_nothing_to_read_is_no_fault_of_the_graph(memory: Memory) -> None:
+def test_empty_graph_is_not_an_error(memory: Memory) -> None:
     with pytest.raises(CortexError):
         memory.call(ShowGraph(entity="anything"))
     assert [] == listed(memory)
 
 
-def test_graph_of_earlier_rules_is_made_again_once(memory: Memory) -> None:
+def test_graph_from_older_extraction_rules_is_rebuilt_once(memory: Memory) -> None:
     memory.hold_background()
     memory.store("we moved to Redis")
     memory.call(ListEntities())

@@ -1,4 +1,4 @@
-"""Folders, vaults and archives; documents that are imported again; a report that adds up."""
+"""Importing folders, vaults and archives, repeated imports, and the totals of the report."""
 
 import io
 import json
@@ -79,7 +79,7 @@ def test_every_link_of_a_long_index_is_a_relation(memory: Memory, notes: Path) -
     assert [(150,)] == list(memory.sql().execute("SELECT count(*) FROM relation WHERE predicate = 'links_to'"))
 
 
-def test_the_sum_adds_up_and_a_loss_has_its_line(memory: Memory, notes: Path) -> None:
+def test_report_totals_add_up_and_losses_have_line_numbers(memory: Memory, notes: Path) -> None:
     own = "<!-- cortex: begin -->\nx\n<!-- cortex: end -->\n" * 25
     fill(notes, {"a.md": f"---\ntoken: {TOKEN}\n---\n# A\n## B\n{own}", "b.txt": "same\n\nsame\n"})
 
@@ -117,7 +117,7 @@ def test_a_file_is_one_document_from_any_folder(memory: Memory, notes: Path, mon
     assert ["Alarm: Friday"] == believed(memory)
 
 
-def test_what_an_earlier_version_imported_is_not_doubled(memory: Memory, notes: Path) -> None:
+def test_facts_imported_by_an_earlier_version_are_not_duplicated(memory: Memory, notes: Path) -> None:
     front = '+++\ntags = ["home"]\n+++'
     fill(notes, {"h.md": f"{front}\n# Alarm\nFriday\n"})
     for day, folder, path in (("Friday", notes, "h.md"), ("Monday", notes.parent, "notes/h.md")):
@@ -131,7 +131,7 @@ def test_what_an_earlier_version_imported_is_not_doubled(memory: Memory, notes: 
     assert [("Alarm: Friday", ["home"])] == [(fact.content, fact.tags) for fact in memory.call(ListFacts()).facts]
 
 
-def test_changed_tags_revise_a_fact_and_an_unchanged_file_leaves_no_trace(memory: Memory, notes: Path) -> None:
+def test_reimport_revises_changed_tags_and_skips_unchanged_files(memory: Memory, notes: Path) -> None:
     take(memory, fill(notes, {"a.md": "---\ntags: [old]\n---\ntext"}))
     memory.call(ReviseFact(id=memory.call(ListFacts()).facts[0].id, tags=["old", "mine"]))
 
@@ -144,7 +144,7 @@ def test_changed_tags_revise_a_fact_and_an_unchanged_file_leaves_no_trace(memory
     assert memory.call(VerifyLedger()).ok
 
 
-def test_what_was_replaced_ends_at_once_and_what_was_deleted_on_request(memory: Memory, notes: Path) -> None:
+def test_replaced_text_ends_immediately_and_deleted_text_on_request(memory: Memory, notes: Path) -> None:
     take(memory, fill(notes, {"adr/1.md": "# SOAP\nyes", "a.md": "# Old\ntext\n# Gone\nmore", "b.md": "deleted"}))
     fill(notes, {"adr/1.md": "# SOAP\nStatus: deprecated", "a.md": "# New\ntext"})
     (notes / "b.md").unlink()
@@ -196,7 +196,7 @@ def test_a_bad_archive_names_its_cause(
     assert cause in str(report)
 
 
-def test_a_removed_section_does_not_end_because_a_new_one_contains_its_text(memory: Memory, notes: Path) -> None:
+def test_removed_section_is_not_replaced_by_one_containing_its_text(memory: Memory, notes: Path) -> None:
     take(memory, fill(notes, {"a.md": "# Port\n80\n# Later\n"}))
 
     take(memory, fill(notes, {"a.md": "# Budget\n1800 euros\n# Later\n## Soon\nPaint"}))
@@ -217,7 +217,7 @@ def test_a_removed_section_does_not_end_because_a_new_one_contains_its_text(memo
         ("# New\n<!--\nSupersedes ADR-3\n-->\nSupersedes [3](../other/0003.md)", False),
     ],
 )
-def test_a_decision_ends_when_its_successor_says_so(memory: Memory, notes: Path, successor: str, ends: bool) -> None:
+def test_superseded_decision_record_is_ended(memory: Memory, notes: Path, successor: str, ends: bool) -> None:
     take(memory, fill(notes, {"adr/0003-mysql.md": "# Decision\nMySQL"}))
 
     report = take(memory, fill(notes, {"adr/0009-new.md": successor}))
@@ -263,7 +263,7 @@ def queued(prompt: str, mode: str) -> dict[str, Any]:
         ("mcp-memory", [{"name": "user", "observations": ["use pnpm", {"text": "use npm", "status": "deleted"}]}]),
     ],
 )
-def test_the_current_text_is_taken_and_the_rest_reported(
+def test_current_text_is_imported_and_the_rest_reported(
     memory: Memory, notes: Path, form: str, lines: list[Any]
 ) -> None:
     report = take(memory, fill(notes, {"a.jsonl": "\n".join(map(json.dumps, lines))}), format=form)

@@ -1,8 +1,7 @@
-"""Callers limited to some projects learn nothing of the others.
+"""Callers limited to some projects learn nothing about the others.
 
-Two files hold the same facts in `billing` and `billing-eu`. The second one holds other projects as well, whose texts,
-slots, threads, entities and ids overlap with those. Whatever a caller asks who is limited to `billing*`, both answer
-the same, errors included.
+Two databases hold the same facts in `billing` and `billing-eu`. The second also has other projects, with overlapping
+texts, keys, threads, entities and ids. For a caller limited to `billing*`, both return the same responses and errors.
 """
 
 import json
@@ -348,12 +347,12 @@ ASKED: dict[str, list[Request[Any]]] = {
 }
 
 
-def test_every_operation_that_limited_callers_may_use_is_asked_here() -> None:
+def test_every_operation_for_limited_callers_is_covered() -> None:
     assert {operation.name for operation in MEMORY_OPERATIONS if operation.confined} == ASKED.keys()
 
 
 @pytest.mark.parametrize("name", ASKED)
-def test_what_other_projects_hold_changes_no_answer(pair: Pair, name: str) -> None:
+def test_other_projects_do_not_affect_any_response(pair: Pair, name: str) -> None:
     entries = [{"content": f"of {project}", "project": project} for project in PROJECTS if project]
     for memory in pair.both:
         memory.path.with_name("facts.jsonl").write_text("\n".join(map(json.dumps, entries)))
@@ -363,7 +362,7 @@ def test_what_other_projects_hold_changes_no_answer(pair: Pair, name: str) -> No
     assert any(isinstance(answer, dict) for answer, _ in answers), "something is answered"
 
 
-def test_a_search_by_meaning_tells_nothing_of_other_projects(filled: Path, ids: Ids, tmp_path: Path) -> None:
+def test_semantic_search_leaks_nothing_from_other_projects(filled: Path, ids: Ids, tmp_path: Path) -> None:
     ids.series = LATER
     with opened(filled, tmp_path, WordEmbedder()) as pair:
         for memory in pair.both:
@@ -384,9 +383,7 @@ WORDS = st.lists(
 
 @hypothesis_settings(max_examples=examples(5, 15), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(texts=st.lists(st.tuples(st.sampled_from(OTHERS), WORDS), max_size=4), asked=WORDS)
-def test_no_text_of_another_project_moves_a_score(
-    pair: Pair, texts: list[tuple[str, list[str]]], asked: list[str]
-) -> None:
+def test_other_projects_do_not_affect_scores(pair: Pair, texts: list[tuple[str, list[str]]], asked: list[str]) -> None:
     for project, words in texts:
         pair.both[1].store(" ".join(words), project=project)
 
@@ -394,7 +391,7 @@ def test_no_text_of_another_project_moves_a_score(
     pair.ask(Recall(query=" ".join(asked)))
 
 
-def test_a_search_with_many_matches_tells_nothing_either(pair: Pair) -> None:
+def test_search_with_many_matches_leaks_nothing(pair: Pair) -> None:
     facts = [NewFact(content=f"note {number} on invoices", project="billing") for number in range(40)]
     wanted = NewFact(content="a zebra among the invoices", project="billing")
     for memory in pair.both:
@@ -405,7 +402,7 @@ def test_a_search_with_many_matches_tells_nothing_either(pair: Pair) -> None:
     assert wanted.content == found[0]["hits"][0]["fact"]["content"]
 
 
-def test_scores_are_the_same_however_many_projects_are_in_reach(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scores_do_not_depend_on_the_number_of_accessible_projects(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     request = SearchFacts(query="invoices Redis", explain=True, **EVERY)
     before = pair.ask(request)
     monkeypatch.setattr(word_counts, "PROJECTS_NAMED_MAX", 1)
@@ -419,7 +416,7 @@ def test_scores_are_the_same_however_many_projects_are_in_reach(pair: Pair, monk
 @pytest.mark.parametrize(
     "query", ["invoices", "Redis Sunday Miller", "請求書", "書", "請求 Redis", "the", "3rd 5th 3rd"]
 )
-def test_who_sees_some_projects_finds_what_others_find_there(pair: Pair, query: str) -> None:
+def test_limited_and_unlimited_callers_get_the_same_hits(pair: Pair, query: str) -> None:
     alone = pair.both[0]
     alone.store("請求書は毎月三日に送る。Redis", project="billing")
     request = SearchFacts(query=query, top_k=50, project="billing")
@@ -431,7 +428,7 @@ def test_who_sees_some_projects_finds_what_others_find_there(pair: Pair, query: 
     assert {(hit.fact.id, hit.snippet) for hit in whole.hits} == {(hit.fact.id, hit.snippet) for hit in found.hits}
 
 
-def test_pages_go_on_within_reach_alone(pair: Pair) -> None:
+def test_pagination_stays_within_accessible_projects(pair: Pair) -> None:
     def pages(memory: Memory, cursor: str | None) -> list[str]:
         page = memory.call(ListFacts(limit=2, cursor=cursor, every=True, **EVERY), **member())
         return [*(fact.id for fact in page.facts), *(pages(memory, page.next) if page.next else [])]
@@ -444,7 +441,7 @@ def test_pages_go_on_within_reach_alone(pair: Pair) -> None:
         pages(pair.both[1], others)
 
 
-def test_an_answer_that_is_kept_for_one_caller_is_no_answer_for_another(pair: Pair) -> None:
+def test_cached_results_are_not_shared_across_permissions(pair: Pair) -> None:
     memory = pair.both[1]
     request = SearchFacts(query="invoices", top_k=50, **EVERY)
 
@@ -457,7 +454,7 @@ def test_an_answer_that_is_kept_for_one_caller_is_no_answer_for_another(pair: Pa
     assert {hit.fact.project for hit in whole.hits} > {"billing", "secret"}
 
 
-def test_the_first_vote_within_reach_does_not_tell_whether_there_are_others(ids: Ids, tmp_path: Path) -> None:
+def test_first_vote_does_not_reveal_votes_in_other_projects(ids: Ids, tmp_path: Path) -> None:
     with ExitStack() as stack:
         alone, among = (
             stack.enter_context(Memory(tmp_path / name / "memory.db", tmp_path / name, Clock(), embedder_kind="none"))
@@ -478,7 +475,7 @@ def test_the_first_vote_within_reach_does_not_tell_whether_there_are_others(ids:
         assert ["agent member was registered by this vote"] == [note.partition(",")[0] for note in counted["notes"]]
 
 
-def test_what_a_limited_caller_left_out_of_an_import_is_there_for_the_next(pair: Pair) -> None:
+def test_entries_skipped_by_a_limited_import_can_be_imported_later(pair: Pair) -> None:
     memory = pair.both[1]
     path = memory.path.with_name("facts.jsonl")
     entries = [{"content": f"line {n}", "project": "secret"} for n in range(limits.IMPORT_BATCH_FACTS + 1)]

@@ -1,4 +1,4 @@
-"""Two projects that become one: nothing is lost, and everything is found as if it had been stored there."""
+"""Joining two projects loses nothing, and facts are found as if they had been stored in one."""
 
 from pathlib import Path
 from typing import Any
@@ -69,7 +69,7 @@ def test_joined_projects_are_one_with_all_their_facts(
     assert 0 == verify_path(tmp_path / "bundle", tmp_path / "trust").exit_code
 
 
-def test_projects_are_joined_only_when_that_is_said(memory: Memory) -> None:
+def test_projects_are_joined_only_on_request(memory: Memory) -> None:
     for project in ("old", "new"):
         memory.store("one", project=project)
 
@@ -83,7 +83,7 @@ def test_projects_are_joined_only_when_that_is_said(memory: Memory) -> None:
     assert 1 == join(memory, "old", "free")
 
 
-def test_of_one_slot_in_both_the_later_value_counts(memory: Memory) -> None:
+def test_later_value_wins_for_a_key_in_both_projects(memory: Memory) -> None:
     memory.store("port 80", project="old", key="port")
     memory.clock.advance(days=1)
     later = memory.store("port 443", project="new", key="port")
@@ -99,7 +99,7 @@ def test_of_one_slot_in_both_the_later_value_counts(memory: Memory) -> None:
 
 
 @WAYS
-def test_turns_of_one_thread_in_both_stand_beside_each_other(
+def test_turns_of_a_shared_thread_become_neighbours(
     memory: Memory, monkeypatch: pytest.MonkeyPatch, one_in: int
 ) -> None:
     monkeypatch.setattr(derived_data, "JOINED_ONE_IN", one_in)
@@ -115,7 +115,7 @@ def test_turns_of_one_thread_in_both_stand_beside_each_other(
     assert is_whole(memory)
 
 
-def test_names_and_near_duplicates_are_those_of_both(memory: Memory) -> None:
+def test_entities_and_near_duplicates_span_both_projects(memory: Memory) -> None:
     memory.store("then Redis came to the old harbour at night", project="old")
     memory.store("then Redis came", project="new")
     memory.call(ListEntities(project="old"))
@@ -126,7 +126,7 @@ def test_names_and_near_duplicates_are_those_of_both(memory: Memory) -> None:
     assert 1 == len(memory.store("then Redis came to the old harbour by night", project="new").similar_to)
 
 
-def test_whoever_has_the_file_open_finds_what_was_joined_and_nothing_stale(memory: Memory) -> None:
+def test_other_connections_see_the_join_without_stale_results(memory: Memory) -> None:
     for project in ("old", "new"):
         memory.call(StoreFacts(facts=[NewFact(content=f"boat {n} of {project}", project=project) for n in range(3)]))
     embed(memory)
@@ -144,7 +144,7 @@ def test_whoever_has_the_file_open_finds_what_was_joined_and_nothing_stale(memor
         assert [1, 6, 1, 6] == [len(other.call(question).hits) for question in questions]
 
 
-def test_an_answer_that_is_kept_is_not_taken_for_one_of_the_next_project_of_that_name(memory: Memory) -> None:
+def test_cached_result_is_not_reused_for_a_new_project_of_that_name(memory: Memory) -> None:
     memory.store("a harbour", project="new")
     memory.store("a pier", project="new")
     memory.store("a boat", project="old")
@@ -156,7 +156,7 @@ def test_an_answer_that_is_kept_is_not_taken_for_one_of_the_next_project_of_that
     assert [] == found(memory, "boat", project="old")
 
 
-def test_what_is_joined_equals_what_is_made_anew(memory: Memory) -> None:
+def test_joined_indexes_equal_a_rebuild(memory: Memory) -> None:
     for number in range(8):
         memory.store(f"Ann saw boat {number}", project=("old", "new")[number % 2], thread="talk", seq=number)
     join(memory)

@@ -1,4 +1,4 @@
-"""A briefing after weeks of use: what fades, what folds, who gets which share, and later facts."""
+"""Briefings after weeks of use: fading, folding, budget shares and later facts."""
 
 from collections import Counter
 from contextlib import closing
@@ -41,7 +41,7 @@ def count_tokens(briefing, group) -> Counter:
     return used
 
 
-def test_no_type_takes_more_than_its_share_while_others_wait(memory: Memory) -> None:
+def test_each_type_is_limited_to_its_budget_share(memory: Memory) -> None:
     for kind, count in (("knowledge", 2), ("error", 60), ("preference", 60)):
         store_many(memory, count, kind)
 
@@ -55,7 +55,7 @@ def test_no_type_takes_more_than_its_share_while_others_wait(memory: Memory) -> 
     check(briefing)
 
 
-def test_one_type_takes_the_rest_when_nothing_else_waits(memory: Memory) -> None:
+def test_single_type_can_use_the_whole_budget(memory: Memory) -> None:
     store_many(memory, 2, "error")
     store_many(memory, 300, "decision")
 
@@ -185,7 +185,7 @@ def test_a_large_budget_counts_the_facts_that_it_did_not_read(memory: Memory) ->
     ("task", "is_shown"),
     [("The nightly backup moved to Thursday", True), ("Move the nightly backup to Thursday", False)],
 )
-def test_an_old_task_that_reports_a_change_still_precedes_the_older_fact(memory: Memory, task, is_shown) -> None:
+def test_old_task_reporting_a_change_precedes_the_older_fact(memory: Memory, task, is_shown) -> None:
     older = "The nightly backup runs on Tuesday"
     memory.store(older)
     memory.clock.advance(days=1)

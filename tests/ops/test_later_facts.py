@@ -1,4 +1,4 @@
-"""Inferred links, repeats and status: what search, show and audit make of them."""
+"""Inferred links, repeats and status facts in search, show and audit."""
 
 import threading
 from collections.abc import Callable
@@ -75,7 +75,7 @@ def test_search_attaches_the_update_also_to_a_cached_answer(memory: Memory) -> N
     assert finding.settle == [f"cortex revise {new[-8:]} --replaces {old[-8:]}"]
 
 
-def test_later_goes_by_the_facts_own_dates(memory: Memory) -> None:
+def test_link_direction_follows_fact_dates(memory: Memory) -> None:
     store_all(memory, MIDDLE)
     assert later_of(memory, "moved") == []
     memory.store(OLD, valid_from="2025-01-01T00:00:00Z")
@@ -84,7 +84,7 @@ def test_later_goes_by_the_facts_own_dates(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("remove", [RetractFact, ForgetFact])
-def test_chain_holds_without_its_middle(memory: Memory, remove: type[RetractFact]) -> None:
+def test_chain_survives_removal_of_its_middle_fact(memory: Memory, remove: type[RetractFact]) -> None:
     _, middle, _ = store_all(memory, OLD, MIDDLE, NEW)
     assert later_of(memory, "Frankfurt") == [NEW, MIDDLE]
     memory.call(remove(id=middle))
@@ -99,7 +99,7 @@ def test_revised_text_loses_its_link(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("old_is_private", [False, True])
-def test_links_cross_the_files_and_stay_in_the_private_one(memory: Memory, old_is_private: bool) -> None:
+def test_cross_database_links_are_stored_in_the_private_database(memory: Memory, old_is_private: bool) -> None:
     old = memory.store(OLD, private=old_is_private, valid_from="2025-01-01T00:00:00Z")
     memory.clock.advance(days=1)
     memory.store(MIDDLE, private=not old_is_private)
@@ -144,7 +144,7 @@ def test_reads_do_not_wait_for_a_writer_to_link(memory: Memory, monkeypatch: pyt
         assert later_of(reader, "Frankfurt") == [MIDDLE]
 
 
-def test_a_fact_that_is_set_apart_is_never_a_later_one(memory: Memory) -> None:
+def test_unvouched_fact_is_never_shown_as_a_later_fact(memory: Memory) -> None:
     memory.call(AddAgent(name="stranger", trust="untrusted"))
     store_all(memory, OLD)
     memory.clock.advance(days=1)
@@ -186,7 +186,7 @@ def test_session_follows_a_session_but_no_fact(memory: Memory) -> None:
 
 
 @needs_model
-def test_model_links_other_words_and_is_not_trusted_with_russian(opening: Callable[..., Memory]) -> None:
+def test_model_links_paraphrases_but_not_russian_text(opening: Callable[..., Memory]) -> None:
     memory = opening(embedder_folder=MODELS)
     russian = ["Сборка запускается по средам", "Сборка теперь запускается в субботу"]
     update = "The application authenticates people with passkeys"
@@ -197,7 +197,7 @@ def test_model_links_other_words_and_is_not_trusted_with_russian(opening: Callab
     assert memory.call(AuditFacts(kinds=["duplicate"])).findings == []
 
 
-def test_memory_is_given_back_after_bulk_linking(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_memory_is_released_after_bulk_linking(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     trimmed = threading.Event()
     monkeypatch.setattr(process_memory, "trim", trimmed.set)
     for name in ("IDLE_SECONDS", "BACKLOG_QUIET_SECONDS"):
@@ -212,7 +212,7 @@ def test_memory_is_given_back_after_bulk_linking(memory: Memory, monkeypatch: py
         assert progress.count_waiting(tx) == (0, 0)
 
 
-def test_read_on_a_node_ends_the_wait_for_an_idle_moment(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_on_a_server_triggers_deferred_linking(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("IDLE_SECONDS", "QUIET_WAIT_SECONDS_MAX", "LINK_BEFORE_READ_SECONDS"):
         monkeypatch.setattr(link_schedule, name, 600)
     monkeypatch.setattr(link_schedule, "QUIET_SECONDS", 0)

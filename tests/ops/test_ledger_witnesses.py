@@ -1,4 +1,4 @@
-"""The transactions logs against the last checkpoints that `file:` and `git:` witnesses hold of them."""
+"""Verifying transactions logs against the latest checkpoints of `file:` and `git:` witnesses."""
 
 import json
 import shutil
@@ -44,7 +44,7 @@ def witnessed(opening: Opening, place: Path) -> Memory:
     return memory
 
 
-def test_a_log_that_goes_on_from_what_a_witness_has_seen_is_valid_and_says_so(witnessed: Memory, place: Path) -> None:
+def test_log_that_extends_the_witnessed_checkpoint_is_valid(witnessed: Memory, place: Path) -> None:
     before = witnessed.call(VerifyLedger())
     witnessed.call(MakeCheckpoint())
     witnessed.store("two")
@@ -57,7 +57,7 @@ def test_a_log_that_goes_on_from_what_a_witness_has_seen_is_valid_and_says_so(wi
 
 
 @pytest.mark.parametrize("incremental", [False, True])
-def test_more_entries_than_there_are_is_a_rollback_and_is_not_remembered(
+def test_log_shorter_than_witnessed_is_a_rollback_and_not_saved(
     witnessed: Memory, place: Path, incremental: bool
 ) -> None:
     witnessed.call(VerifyLedger())
@@ -77,14 +77,14 @@ def test_another_root_is_a_rewritten_history(witnessed: Memory, place: Path) -> 
     assert ["HISTORY_REWRITTEN"] == codes(witnessed.call(VerifyLedger()))
 
 
-def test_another_root_than_one_that_the_log_signed_itself_is_a_split_view(witnessed: Memory, place: Path) -> None:
+def test_two_signed_roots_are_a_split_view(witnessed: Memory, place: Path) -> None:
     size = witnessed.call(MakeCheckpoint(witness=False)).size
     hold(witnessed, place, size)
 
     assert ["SPLIT_VIEW"] == codes(witnessed.call(VerifyLedger()))
 
 
-def test_what_is_no_checkpoint_of_the_log_is_no_witness_that_was_read(witnessed: Memory, place: Path) -> None:
+def test_invalid_witness_checkpoint_is_reported_as_unchecked(witnessed: Memory, place: Path) -> None:
     place.write_text("junk\n")
 
     report = witnessed.call(VerifyLedger())
@@ -94,7 +94,7 @@ def test_what_is_no_checkpoint_of_the_log_is_no_witness_that_was_read(witnessed:
     assert report.unchecked[0] in report.outside
 
 
-def test_the_lines_for_people_say_what_was_compared_and_what_could_not_be_read(witnessed: Memory, place: Path) -> None:
+def test_terminal_output_lists_compared_and_unreadable_witnesses(witnessed: Memory, place: Path) -> None:
     screen = Screen(width=None, color=False, now=parse(START))
     witnessed.call(MakeCheckpoint())
     good = [*ledger.verification(witnessed.call(VerifyLedger()), screen)]
@@ -107,7 +107,7 @@ def test_the_lines_for_people_say_what_was_compared_and_what_could_not_be_read(w
     assert bad[-1].startswith("could not check everything")
 
 
-def test_findings_count_more_than_what_could_not_be_read(witnessed: Memory, place: Path) -> None:
+def test_findings_take_precedence_over_unreadable_witnesses(witnessed: Memory, place: Path) -> None:
     place.write_text("junk\n")
     with witnessed.sql() as connection:
         connection.execute("UPDATE revision SET content = 'edited'")
@@ -115,7 +115,7 @@ def test_findings_count_more_than_what_could_not_be_read(witnessed: Memory, plac
     assert 1 == witnessed.call(VerifyLedger()).exit_code
 
 
-def test_nodes_that_are_gone_make_no_error_of_a_comparison(witnessed: Memory, place: Path) -> None:
+def test_missing_tree_nodes_do_not_break_the_comparison(witnessed: Memory, place: Path) -> None:
     witnessed.call(MakeCheckpoint())
     with witnessed.sql() as connection:
         connection.execute("UPDATE ledger_log SET size = 1 << 40")
@@ -156,7 +156,7 @@ def test_a_git_witness_is_compared_as_well(opening: Opening, tmp_path: Path) -> 
     assert 0 == report.exit_code
 
 
-def test_an_http_witness_is_not_asked_and_that_is_said(opening: Opening) -> None:
+def test_http_witness_is_skipped_with_a_note(opening: Opening) -> None:
     key = checkpoint.Signer("w.example", bytes(32)).key
     vkey = checkpoint.Key(key.name, key.public, checkpoint.WITNESS).vkey
     memory = opening(witnesses=f"http://127.0.0.1:9 {vkey}")

@@ -1,4 +1,4 @@
-"""Listing: filters, and pages that show what was believed when the first of them was read."""
+"""Listing facts: filters, and pagination over a snapshot taken at the first page."""
 
 import base64
 from contextlib import suppress
@@ -65,7 +65,7 @@ def test_filters_narrow_and_combine(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("tag", ["a", '"a"', "a,b", "a%", "_", "[", "A", "ä"])
-def test_a_tag_filter_takes_the_tag_as_it_is(memory: Memory, tag: str) -> None:
+def test_tag_filter_matches_literally(memory: Memory, tag: str) -> None:
     memory.store("yes", tags=[tag])
     memory.store("no", tags=[f"{tag}x", "ab"])
 
@@ -84,7 +84,7 @@ def test_every_shows_the_past_and_the_future_too(memory: Memory) -> None:
     assert ["future", "present", "superseded", "past"] == contents(memory.call(ListFacts(every=True)))
 
 
-def test_pages_join_to_the_whole(memory: Memory) -> None:
+def test_pages_add_up_to_the_full_list(memory: Memory) -> None:
     fill(memory, 23)
 
     for limit in (1, 5, 22, 23, 24):
@@ -101,7 +101,7 @@ def test_the_last_page_has_no_cursor(memory: Memory) -> None:
 
 @pytest.mark.parametrize("step_seconds", [0, 1, -30])
 @pytest.mark.parametrize("every", [False, True])
-def test_pages_do_not_move_under_changes(memory: Memory, step_seconds: int, every: bool) -> None:
+def test_pages_are_stable_under_changes(memory: Memory, step_seconds: int, every: bool) -> None:
     # Without a step of the clock, what changes between pages bears the instant of the first page.
     ids = fill(memory, 20)
     keyed = [memory.store(f"keyed {n}", key=f"k{n}").id for n in range(4)]
@@ -122,7 +122,7 @@ def test_pages_do_not_move_under_changes(memory: Memory, step_seconds: int, ever
     assert whole == [*contents(first), *contents(second), *third]
 
 
-def test_pages_show_what_a_slower_process_decided_before_and_wrote_after(memory: Memory) -> None:
+def test_pages_are_consistent_when_a_slow_writer_commits_late(memory: Memory) -> None:
     ids = fill(memory, 6)
     memory.clock.advance(seconds=10)
     first = memory.call(ListFacts(limit=2))
@@ -135,7 +135,7 @@ def test_pages_show_what_a_slower_process_decided_before_and_wrote_after(memory:
     assert ["fact 3", "fact 2", "fact 1", "fact 0"] == rest(memory, first.next, limit=2)
 
 
-def test_what_is_forgotten_between_pages_is_gone_from_them(memory: Memory) -> None:
+def test_fact_forgotten_between_pages_is_omitted(memory: Memory) -> None:
     ids = fill(memory, 6)
     first = memory.call(ListFacts(limit=2))
     memory.call(ForgetFact(id=ids[1]))
@@ -143,7 +143,7 @@ def test_what_is_forgotten_between_pages_is_gone_from_them(memory: Memory) -> No
     assert ["fact 3", "fact 2", "fact 0"] == rest(memory, first.next, limit=2)
 
 
-def test_pages_of_an_earlier_view_keep_it(memory: Memory) -> None:
+def test_pages_of_a_past_view_are_stable(memory: Memory) -> None:
     ids = fill(memory, 6)
     monday = memory.clock()
     memory.clock.advance(days=1)
@@ -156,7 +156,7 @@ def test_pages_of_an_earlier_view_keep_it(memory: Memory) -> None:
     assert ["fact 3", "fact 2", "fact 1", "fact 0"] == rest(memory, first.next, limit=2)
 
 
-def test_pages_of_a_view_from_the_future_do_not_move_either(memory: Memory) -> None:
+def test_pages_of_a_future_view_are_stable(memory: Memory) -> None:
     ids = fill(memory, 6)
     first = memory.call(ListFacts(limit=2, known_at="2030-01-01T00:00:00Z"))
     memory.clock.advance(days=1)
@@ -168,7 +168,7 @@ def test_pages_of_a_view_from_the_future_do_not_move_either(memory: Memory) -> N
 
 @settings(max_examples=examples(6, 25))
 @given(st.lists(st.tuples(st.sampled_from(["store", "revise", "retract", "slot"]), st.integers(0, 11)), max_size=12))
-def test_pages_stay_what_they_were_whatever_happens(
+def test_pages_are_stable_under_random_changes(
     tmp_path_factory: pytest.TempPathFactory, changes: list[tuple[str, int]]
 ) -> None:
     folder = tmp_path_factory.mktemp("pages")
@@ -220,14 +220,14 @@ def packed(text: str) -> str:
         "A" * limits.CURSOR_CHARS_MAX,
     ],
 )
-def test_what_is_no_cursor_is_refused(memory: Memory, cursor: str) -> None:
+def test_invalid_cursor_is_refused(memory: Memory, cursor: str) -> None:
     fill(memory, 2)
 
     with pytest.raises(Invalid, match="cursor"):
         memory.call(ListFacts(cursor=cursor))
 
 
-def test_a_page_has_from_one_to_as_many_facts_as_allowed(memory: Memory) -> None:
+def test_page_size_is_validated(memory: Memory) -> None:
     fill(memory, 2)
 
     assert 2 == len(memory.call(ListFacts(limit=limits.PAGE_MAX)).facts)
@@ -236,12 +236,12 @@ def test_a_page_has_from_one_to_as_many_facts_as_allowed(memory: Memory) -> None
             memory.call(ListFacts(limit=limit))
 
 
-def test_a_project_and_all_projects_are_not_given_together(memory: Memory) -> None:
+def test_project_and_all_projects_are_mutually_exclusive(memory: Memory) -> None:
     with pytest.raises(Invalid, match="all_projects"):
         memory.call(ListFacts(project="work", all_projects=True))
 
 
-def test_agent_is_the_author_on_any_machine_unless_one_is_named(memory: Memory) -> None:
+def test_agent_filter_matches_any_machine_unless_one_is_specified(memory: Memory) -> None:
     for actor in ("codex", "Codex@laptop", "codex@laptop2", "codex-mcp"):
         last = memory.call(StoreFact(content=f"by {actor}"), actor=actor)
     memory.call(StoreFact(content="newer", replaces=[last.id]), actor="ana")
@@ -254,7 +254,7 @@ def test_agent_is_the_author_on_any_machine_unless_one_is_named(memory: Memory) 
     assert (["codex-mcp"], ["ana"], []) == (list_authors("codex-mcp"), list_authors("ana"), list_authors("cod%"))
 
 
-def test_stale_pages_have_what_audit_calls_stale(memory: Memory) -> None:
+def test_stale_filter_agrees_with_audit(memory: Memory) -> None:
     old = [memory.store(f"The {name} service runs in Dublin").id for name in ("mail", "tax", "pay")]
     memory.call(ReviseFact(id=memory.store("Invoices leave on Mondays").id, content="Invoices leave on Fridays"))
     memory.store("Builds need Docker", key="README.md#build", source="README.md#build")

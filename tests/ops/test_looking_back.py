@@ -1,4 +1,4 @@
-"""Operations that charts are made from: days, checkpoints, the course of a reputation."""
+"""Operations that supply charts: daily counts, checkpoints and reputation history."""
 
 from itertools import pairwise
 
@@ -40,7 +40,7 @@ def voted(memory: Memory) -> AgentHistory:
     return memory.call(ReadAgentHistory(name="eve"))
 
 
-def test_the_course_of_a_reputation_ends_where_the_agent_stands_now(memory: Memory) -> None:
+def test_reputation_history_ends_at_the_current_value(memory: Memory) -> None:
     told = voted(memory).points
     now = memory.call(ShowAgent(name="eve"))
 
@@ -49,7 +49,7 @@ def test_the_course_of_a_reputation_ends_where_the_agent_stands_now(memory: Memo
     assert all(before.at < after.at for before, after in pairwise(told))
 
 
-def test_a_reputation_rises_by_agreeing_falls_by_disagreeing_and_fades_in_between(memory: Memory) -> None:
+def test_reputation_follows_agreement_and_decays_over_time(memory: Memory) -> None:
     for before, after in pairwise(voted(memory).points):
         if after.agreed:
             assert after.reputation > before.reputation
@@ -60,7 +60,7 @@ def test_a_reputation_rises_by_agreeing_falls_by_disagreeing_and_fades_in_betwee
             assert abs(after.reputation - 0.75) <= abs(before.reputation - 0.75)
 
 
-def test_a_course_shows_when_trust_was_taken_back(memory: Memory) -> None:
+def test_reputation_history_shows_revoked_trust(memory: Memory) -> None:
     voted(memory)
     memory.clock.advance(days=3)
     memory.call(TrustAgent(name="eve", level="untrusted"))
@@ -91,7 +91,7 @@ def test_checkpoints_are_listed_the_newest_first(memory: Memory) -> None:
     assert [] == memory.call(ListCheckpoints(log="votes")).checkpoints
 
 
-def test_days_are_counted_within_the_callers_reach(memory: Memory) -> None:
+def test_daily_counts_respect_project_access(memory: Memory) -> None:
     for day, project in (("2025-01-02", "shop"), ("2025-01-02", "shop"), ("2025-03-04", "lab")):
         memory.store(f"Something else of {day} and {len(project)}{memory.clock.advance(hours=1)}", project=project,
                      valid_from=f"{day}T09:00:00Z")  # fmt: skip
@@ -121,7 +121,7 @@ def test_many_days_are_estimated(memory: Memory, monkeypatch: pytest.MonkeyPatch
         "retired_at = NULL, retired_log = NULL, retired_idx = NULL",
     ],
 )
-def test_a_fact_is_held_against_the_ledger(memory: Memory, edit: str) -> None:
+def test_shown_fact_is_checked_against_the_ledger(memory: Memory, edit: str) -> None:
     sky = memory.store("The sky is blue", tags=["a", "b"], meta={"x": [1.5, None]}, thread="t", seq=7, source="me")
     sea = memory.store("The sea is green")
     memory.call(RenameProject(old=sky.project, new="nature"))

@@ -76,7 +76,7 @@ def believed(memory: Memory) -> list[str]:
 
 @settings(derandomize=PROFILE == "quick")
 @given(st.lists(st.tuples(TEXT, TEXT, SHAPE), min_size=1, max_size=6))
-def test_facts_of_all_shapes_come_back_and_one_edit_is_one_revision(shapes: list[tuple[str, str, Any]]) -> None:
+def test_all_facts_round_trip_and_one_edit_is_one_revision(shapes: list[tuple[str, str, Any]]) -> None:
     allowed = {"all_projects": True, "allow_secret": True}
     with (
         tempfile.TemporaryDirectory() as name,
@@ -115,7 +115,7 @@ def test_a_line_can_be_edited_again_and_back(memory: Memory, folder: Path) -> No
     assert memory.call(VerifyLedger()).ok
 
 
-def test_what_the_memory_learned_since_is_never_overwritten(memory: Memory, folder: Path) -> None:
+def test_changes_since_the_export_are_never_overwritten(memory: Memory, folder: Path) -> None:
     memory.call(ReviseFact(id=all_facts(memory)[0].id, content="Invoices on Sunday"))
 
     reports = [edit(memory, folder, *change) for change in (("", ""), ("dates", "money"), ("Monday", "Friday"))]

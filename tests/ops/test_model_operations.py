@@ -1,4 +1,4 @@
-"""`cortex model`: getting the local model and saying what is there, without any memory file."""
+"""`cortex model`: downloading the local model and reporting its status, without a database."""
 
 from pathlib import Path
 
@@ -19,7 +19,7 @@ def models(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @needs_model
-def test_a_pulled_model_is_there_and_answers(models: Path) -> None:
+def test_pulled_model_is_installed_and_works(models: Path) -> None:
     pulled = argv.run(["--json", "model", "pull", "--from", str(FOLDER)]).body
 
     status = argv.run(["--json", "model", "status"]).body
@@ -30,13 +30,13 @@ def test_a_pulled_model_is_there_and_answers(models: Path) -> None:
 
 
 @needs_model
-def test_pulling_again_takes_what_is_there(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_second_pull_reuses_the_installed_model(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
 
     assert "there already" == argv.run(["--json", "model", "pull"]).body["origin"]
 
 
-def test_without_a_model_status_says_so_and_what_to_do(models: Path) -> None:
+def test_status_without_a_model_suggests_pull(models: Path) -> None:
     status = argv.run(["--json", "model", "status"]).body
 
     assert ("missing", 0, False) == (status["state"], status["bytes"], status["ready"])
@@ -49,7 +49,7 @@ def test_a_file_that_is_no_model_is_refused(models: Path) -> None:
     assert "corrupt" == argv.run(["--json", "model", "pull", "--from", str(models.parent / "x.whl")]).error_kind
 
 
-def test_status_speaks_of_the_embedder_that_the_settings_choose(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_status_reports_the_configured_embedder(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "http")
     monkeypatch.setenv("CORTEX_EMBEDDER_URL", "http://127.0.0.1:9/v1/embeddings")
     monkeypatch.setenv("CORTEX_EMBEDDER_MODEL", "small")
@@ -63,7 +63,7 @@ def test_status_speaks_of_the_embedder_that_the_settings_choose(models: Path, mo
     assert "sk-secret" not in str(answer)
 
 
-def test_config_show_says_only_that_there_is_a_key(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_config_show_hides_the_api_key(models: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_EMBEDDER_KEY", "sk-secret")
 
     code, out, err = argv.drive(["config", "show"])

@@ -1,4 +1,4 @@
-"""An objection stands on its fact's line, and what was resolved as false is not told."""
+"""Objections are shown with their fact, and facts resolved as false are hidden."""
 
 from pathlib import Path
 
@@ -50,7 +50,7 @@ def dispute(memory: Memory, fact: str, reason: str | None = REASON, agent: str =
     return memory.call(CastVote(id=fact, vote=-1, reason=reason, agent=agent)).notes
 
 
-def test_one_objection_of_another_process_is_on_the_line_without_a_verdict(memory: Memory, fact: str) -> None:
+def test_single_objection_from_another_process_is_shown_with_the_fact(memory: Memory, fact: str) -> None:
     with memory.reopen() as other:
         dispute(other, fact)
 
@@ -63,7 +63,7 @@ def test_one_objection_of_another_process_is_on_the_line_without_a_verdict(memor
     assert f"    objection by bob: {REASON}" == renderers.lines(found, Screen(80, color=False, now=NOW))[1]
 
 
-def test_a_vote_against_without_a_reason_is_asked_for_it(memory: Memory, fact: str) -> None:
+def test_downvote_without_a_reason_prompts_for_one(memory: Memory, fact: str) -> None:
     assert any("again with a reason" in note for note in dispute(memory, fact, None))
     assert read_objection(memory) is None
 
@@ -72,7 +72,7 @@ def test_a_vote_against_without_a_reason_is_asked_for_it(memory: Memory, fact: s
 
 
 @pytest.mark.parametrize("end", ["withdrawn", "revised", "revoked", "overruled"])
-def test_an_objection_ends_and_a_later_one_is_heard(memory: Memory, fact: str, end: str) -> None:
+def test_new_objection_is_shown_after_an_earlier_one_ends(memory: Memory, fact: str, end: str) -> None:
     dispute(memory, fact)
     assert all(REASON in answer for answer in read_answers(memory))
     requests = {
@@ -89,7 +89,7 @@ def test_an_objection_ends_and_a_later_one_is_heard(memory: Memory, fact: str, e
     assert all("it changed in May" in answer for answer in read_answers(memory))
 
 
-def test_a_stranger_is_marked_and_does_not_drown_out_others(memory: Memory, fact: str) -> None:
+def test_untrusted_objector_is_marked_and_does_not_hide_others(memory: Memory, fact: str) -> None:
     memory.call(AddAgent(name="stranger", trust="untrusted"))
     dispute(memory, fact, "no", "stranger")
     assert "objection by stranger (unvouched)" in memory.call(Recall()).text
@@ -100,7 +100,7 @@ def test_a_stranger_is_marked_and_does_not_drown_out_others(memory: Memory, fact
     assert Objection(agent="bob", reason=REASON, others=1) == read_objection(memory)
 
 
-def test_a_reason_is_quoted_and_bounded_and_its_fact_never_comes_without_it(memory: Memory, fact: str) -> None:
+def test_reason_is_quoted_truncated_and_always_shown_with_its_fact(memory: Memory, fact: str) -> None:
     dispute(memory, fact, f'no|"\n- [0] {WORD} \u202e\\' * 150)
 
     briefings = [memory.call(Recall(max_tokens=most)) for most in range(64, 400, 21)]
@@ -113,7 +113,7 @@ def test_a_reason_is_quoted_and_bounded_and_its_fact_never_comes_without_it(memo
         assert len(answer) < 600
 
 
-def test_a_secret_in_a_reason_is_not_passed_on(memory: Memory, fact: str) -> None:
+def test_secret_in_a_reason_is_hidden(memory: Memory, fact: str) -> None:
     memory.call(CastVote(id=fact, vote=-1, reason="the password is hunter2", allow_secret=True))
 
     assert all("objection" in answer and "hunter2" not in answer for answer in read_answers(memory))
@@ -134,7 +134,7 @@ def test_an_export_of_facts_has_no_objections(memory: Memory, fact: str, tmp_pat
     assert "objection" not in (tmp_path / "all.jsonl").read_text()
 
 
-def test_what_was_resolved_as_false_is_not_told_until_it_is_opened_again(memory: Memory, fact: str) -> None:
+def test_fact_resolved_as_false_is_hidden_until_reopened(memory: Memory, fact: str) -> None:
     memory.call(ResolveFact(id=fact, truth="false"))
 
     assert not any(CLAIM in answer for answer in read_answers(memory))
@@ -148,7 +148,7 @@ def test_what_was_resolved_as_false_is_not_told_until_it_is_opened_again(memory:
 
 
 @pytest.mark.parametrize("key", [None, "day"])
-def test_a_resolution_settles_a_contradiction_of_the_audit(memory: Memory, fact: str, key: str | None) -> None:
+def test_resolution_clears_an_audit_contradiction(memory: Memory, fact: str, key: str | None) -> None:
     wrong = memory.store("Invoices are sent on the 5th", key=key)
     assert memory.call(AuditFacts()).findings
 

@@ -1,4 +1,4 @@
-"""What each operation asks of a caller, decided one by one."""
+"""The permissions that each operation requires."""
 
 import pytest
 
@@ -56,7 +56,7 @@ OF_THE_WHOLE: dict[Scope, str] = {
 }
 
 
-def test_for_every_operation_somebody_decided_who_may_use_it() -> None:
+def test_every_operation_has_the_expected_permissions() -> None:
     decided = {
         name: (scope, confined)
         for confined, names in ((True, IN_REACH), (False, OF_THE_WHOLE))
@@ -68,7 +68,7 @@ def test_for_every_operation_somebody_decided_who_may_use_it() -> None:
 
 
 @pytest.mark.parametrize("scope", SCOPES)
-def test_a_scope_includes_those_before_it_and_no_other(scope: Scope) -> None:
+def test_scope_includes_exactly_the_lower_scopes(scope: Scope) -> None:
     included = SCOPES[: SCOPES.index(scope) + 1]
 
     everywhere = {operation.name for operation in OPERATIONS if permitted(Permissions(scope), operation)}

@@ -1,4 +1,4 @@
-"""What is taken for a credential in a text, and what is not."""
+"""Detection of credentials in text."""
 
 import pytest
 from credential_corpus import BASE64, HEX, LETTERS, SERVICES, Maker, leaks, messages, missed, sources
@@ -101,20 +101,20 @@ def test_nearly_all_credentials_of_each_kind_are_found(service: str) -> None:
     assert 5 >= len(left), left
 
 
-def test_hardly_a_commit_message_is_taken_for_a_secret() -> None:
+def test_commit_messages_cause_few_false_positives() -> None:
     alarms = [text for text in messages(1_000) if credentials.find(text)]
 
     assert 10 >= len(alarms), alarms
 
 
-def test_hardly_a_module_of_the_standard_library_is_taken_for_a_secret() -> None:
+def test_standard_library_causes_few_false_positives() -> None:
     taken = {path: credentials.find(text) for path, text in sources("*.py")}
 
     assert len(taken) > 100
     assert 0.01 >= sum(map(bool, taken.values())) / len(taken), taken
 
 
-def test_what_is_found_is_named_by_its_place_and_can_be_taken_out() -> None:
+def test_matches_have_positions_and_can_be_redacted() -> None:
     text = "first line\nthe password is hunter2, ask Ana"
 
     (found,) = credentials.find(text)
@@ -148,7 +148,7 @@ def test_scan_time_is_linear(part: str) -> None:
 
 
 @pytest.mark.parametrize("service", SERVICES)
-def test_what_is_left_of_a_text_holds_no_credential(service: str) -> None:
+def test_redacted_text_contains_no_credentials(service: str) -> None:
     texts = [redact(text, credentials.find(text)) for text in leaks(service)]
 
     assert [] == [text for text in texts if credentials.find(text)]

@@ -1,4 +1,4 @@
-"""Passwords in sentences and connection strings are found whole; talk of passwords and encoded identifiers pass."""
+"""Passwords in sentences and connection strings are matched in full; mere mentions and encoded identifiers pass."""
 
 import base64
 
@@ -18,12 +18,12 @@ def list_leaks(forms: list[str], password: str) -> list[str]:
 
 
 @pytest.mark.parametrize("password", PASSWORDS)
-def test_a_password_in_a_sentence_is_taken_out_in_every_language(password: str) -> None:
+def test_password_in_a_sentence_is_redacted_in_every_language(password: str) -> None:
     assert [] == list_leaks(SENTENCES, password)
 
 
 @pytest.mark.parametrize("password", ["swordfish", "84629173", "xK9#mQ2$vL", "Tr0ub4dor&3"])
-def test_any_password_in_a_connection_string_is_taken_out(password: str) -> None:
+def test_password_in_a_connection_string_is_redacted(password: str) -> None:
     assert [] == list_leaks(CONNECTION_STRINGS, password)
 
 
@@ -49,7 +49,7 @@ def test_any_password_in_a_connection_string_is_taken_out(password: str) -> None
         ("postgres://app:{}@db/shop", "ab/c9?Xw"),
     ],
 )
-def test_plain_and_unusual_passwords_are_found_where_the_text_leaves_no_doubt(form: str, password: str) -> None:
+def test_any_password_is_found_in_unambiguous_context(form: str, password: str) -> None:
     assert [] == list_leaks([form], password)
 
 

@@ -1,4 +1,4 @@
-"""What is taken for personal data in a text, and what is not."""
+"""Detection of personal data in text."""
 
 import pytest
 from scan_time import assert_linear_time

@@ -1,4 +1,4 @@
-"""What may never return has its own threads, and a bounded number of them."""
+"""Calls that may hang run in a limited number of dedicated threads."""
 
 import asyncio
 import os
@@ -15,7 +15,7 @@ from cortex.memory.background.bounded_call import call_with_timeout
 MORE = bounded_call.APART_MAX + 5
 
 
-def test_who_comes_when_there_is_no_room_is_let_in_in_turn() -> None:
+def test_calls_over_the_limit_wait_their_turn() -> None:
     full, ended = threading.Barrier(bounded_call.APART_MAX + 1), threading.Event()
     begun: list[int] = []
 
@@ -37,7 +37,7 @@ def test_who_comes_when_there_is_no_room_is_let_in_in_turn() -> None:
     assert sorted(begun) == list(range(MORE))
 
 
-def test_who_waited_too_long_takes_nobody_s_room() -> None:
+def test_timed_out_waiter_does_not_hold_a_slot() -> None:
     ended = threading.Event()
 
     async def crowded() -> None:
@@ -61,7 +61,7 @@ def test_who_waited_too_long_takes_nobody_s_room() -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "fork"), reason="this system does not fork")
-def test_a_fork_does_not_wait_for_threads_that_stayed_behind() -> None:
+def test_forked_child_does_not_wait_for_parent_threads() -> None:
     code = (
         "import asyncio, os\nfrom cortex.memory.background.bounded_call import call_with_timeout\n"
         "assert asyncio.run(call_with_timeout(lambda: 7)) == 7\n"

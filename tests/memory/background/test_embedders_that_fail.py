@@ -1,4 +1,4 @@
-"""Embedders that are down, slow or wrong: words are searched, facts are stored, and nothing that is pending is lost."""
+"""With a failing or slow embedder, full-text search and storing still work, and pending facts are not lost."""
 
 import gc
 import os
@@ -98,9 +98,7 @@ def embedded(memory: Memory) -> bool:
 
 
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
-def test_a_query_that_cannot_be_embedded_is_searched_by_its_words_and_that_is_said(
-    opening: Opening, fault: Callable[[Any], Any]
-) -> None:
+def test_embedding_failure_falls_back_to_full_text_with_a_note(opening: Opening, fault: Callable[[Any], Any]) -> None:
     embedder = Ill()
     memory = opening(embedder=embedder)
     memory.store("a red boat")
@@ -122,9 +120,7 @@ def test_a_query_that_cannot_be_embedded_is_searched_by_its_words_and_that_is_sa
 
 
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
-def test_what_cannot_be_embedded_stays_pending_and_is_embedded_later(
-    opening: Opening, fault: Callable[[Any], Any]
-) -> None:
+def test_failed_facts_stay_pending_and_are_embedded_later(opening: Opening, fault: Callable[[Any], Any]) -> None:
     embedder = Ill()
     memory = opening(embedder=embedder)
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}", thread="talk", seq=n) for n in range(3)]))
@@ -146,7 +142,7 @@ def test_what_cannot_be_embedded_stays_pending_and_is_embedded_later(
     assert "a car 7" == contents(meant(memory, "a car 7"))[0]
 
 
-def test_vectors_of_one_length_are_never_mixed_with_those_of_another(opening: Opening) -> None:
+def test_vectors_of_different_dimensions_are_never_mixed(opening: Opening) -> None:
     class Growing(WordEmbedder):
         """Each answer is longer than the one before."""
 
@@ -164,7 +160,7 @@ def test_vectors_of_one_length_are_never_mixed_with_those_of_another(opening: Op
     assert ["a boat 3"] == contents(memory.call(SearchFacts(query="3")))[:1]
 
 
-def test_storing_does_not_wait_for_an_embedder_that_does_not_answer(opening: Opening) -> None:
+def test_store_does_not_wait_for_a_hung_embedder(opening: Opening) -> None:
     embedder = Blocked()
     memory = opening(embedder=embedder)
     memory.store("a red boat")
@@ -182,7 +178,7 @@ def test_storing_does_not_wait_for_an_embedder_that_does_not_answer(opening: Ope
     assert {"a red boat", "a blue car", "a green river"} == set(contents(meant(memory, "a green car")))
 
 
-def test_a_search_does_not_wait_forever_for_an_embedder_that_does_not_answer(opening: Opening) -> None:
+def test_search_times_out_on_a_hung_embedder(opening: Opening) -> None:
     embedder = Blocked()
     memory = opening(embedder=embedder, embedder_timeout_ms=value_types.ENDPOINT_TIMEOUT_MS_MIN)
     memory.store("a red boat")
@@ -202,7 +198,7 @@ def test_a_search_does_not_wait_forever_for_an_embedder_that_does_not_answer(ope
     assert ("text", ["a red boat"], 1) == (result.mode, contents(result), len(result.notes))
 
 
-def test_facts_become_searchable_by_meaning_without_anybody_asking_for_it(opening: Opening) -> None:
+def test_facts_are_embedded_in_the_background(opening: Opening) -> None:
     memory = opening(embedder=WordEmbedder(64))
 
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat {n}", thread="talk", seq=n) for n in range(150)]))
@@ -213,7 +209,7 @@ def test_facts_become_searchable_by_meaning_without_anybody_asking_for_it(openin
     assert [(1, 150), (2, 150)] == rows(memory, "SELECT kind, count(*) FROM vector GROUP BY kind")
 
 
-def test_a_search_says_how_many_facts_it_could_not_compare_yet(opening: Opening) -> None:
+def test_search_reports_the_number_of_pending_facts(opening: Opening) -> None:
     embedder = Blocked()
     memory = opening(embedder=embedder)
     memory.store("a red boat")
@@ -232,7 +228,7 @@ def test_a_search_says_how_many_facts_it_could_not_compare_yet(opening: Opening)
     assert 0 == memory.call(SearchFacts(query="boats")).pending
 
 
-def test_a_fact_that_has_no_vector_yet_is_found_by_its_words_among_many_that_have_one(opening: Opening) -> None:
+def test_pending_fact_is_found_by_full_text_among_embedded_facts(opening: Opening) -> None:
     embedder = Blocked()
     memory = opening(embedder=embedder)
     memory.call(StoreFacts(facts=[NewFact(content=f"a boat numbered {n} was seen") for n in range(60)]))
@@ -249,7 +245,7 @@ def test_a_fact_that_has_no_vector_yet_is_found_by_its_words_among_many_that_hav
     assert "a zeppelin was seen" in contents(result)
 
 
-def test_what_a_process_leaves_pending_is_done_by_the_next_that_searches(opening: Opening) -> None:
+def test_next_searching_process_embeds_leftover_facts(opening: Opening) -> None:
     with opening("memory.db") as first:  # no embedder
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}") for n in range(5)]))
     memory = opening("memory.db", embedder=WordEmbedder(64))
@@ -259,7 +255,7 @@ def test_what_a_process_leaves_pending_is_done_by_the_next_that_searches(opening
     until(lambda: embedded(memory))
 
 
-def test_without_an_embedder_words_are_searched_and_that_is_said_once(opening: Opening) -> None:
+def test_missing_embedder_falls_back_to_full_text_with_one_note(opening: Opening) -> None:
     memory = opening()
     memory.store("a red boat")
 
@@ -272,7 +268,7 @@ def test_without_an_embedder_words_are_searched_and_that_is_said_once(opening: O
         embed(memory)
 
 
-def test_vectors_of_another_embedder_are_not_mixed_and_made_anew_on_demand(opening: Opening) -> None:
+def test_vectors_of_another_embedder_are_unused_until_reindex(opening: Opening) -> None:
     with opening("memory.db", embedder=WordEmbedder(64, "one")) as first:
         first.call(StoreFacts(facts=[NewFact(content=f"a boat {n}", thread="talk", seq=n) for n in range(20)]))
         embed(first)
@@ -295,7 +291,7 @@ def test_vectors_of_another_embedder_are_not_mixed_and_made_anew_on_demand(openi
     assert ([], "a boat 3") == (mended.notes, contents(mended)[0])
 
 
-def test_an_embedder_that_now_gives_longer_vectors_takes_over_on_demand(opening: Opening) -> None:
+def test_reindex_adopts_a_new_vector_dimension(opening: Opening) -> None:
     class Same(WordEmbedder):
         """Keeps its name whatever it gives."""
 
@@ -320,7 +316,7 @@ def deriving() -> list[str]:
     return [thread.name for thread in threading.enumerate() if "cortex-deriving" in thread.name]
 
 
-def test_a_memory_that_is_closed_while_it_embeds_ends_soon_and_leaves_the_rest_pending(opening: Opening) -> None:
+def test_close_during_embedding_is_quick_and_leaves_the_rest_pending(opening: Opening) -> None:
     class Slow(WordEmbedder):
         """Gives each text its time."""
 
@@ -342,7 +338,7 @@ def test_a_memory_that_is_closed_while_it_embeds_ends_soon_and_leaves_the_rest_p
     assert (1_000, True) == (pending + made, pending > 0)
 
 
-def test_an_embedder_that_never_answers_holds_up_closing_for_a_moment_only(opening: Opening) -> None:
+def test_hung_embedder_delays_close_only_briefly(opening: Opening) -> None:
     embedder = Blocked()
     with opening("memory.db", embedder=embedder) as memory:
         memory.store("a red boat")
@@ -377,7 +373,7 @@ print("closed", flush=True)
 """
 
 
-def test_a_process_whose_embedder_never_answers_ends(tmp_path: Path) -> None:
+def test_process_exits_despite_a_hung_embedder(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-c", NEVER, Path(__file__).parents[2], tmp_path],
         capture_output=True,
@@ -390,7 +386,7 @@ def test_a_process_whose_embedder_never_answers_ends(tmp_path: Path) -> None:
     assert ("closed\n", "", 0) == (done.stdout, done.stderr, done.returncode)
 
 
-def test_a_text_that_the_embedder_does_not_take_keeps_no_other_from_it(opening: Opening) -> None:
+def test_rejected_text_does_not_block_other_texts(opening: Opening) -> None:
     class Picky(WordEmbedder):
         """Has no vector for one word."""
 
@@ -414,7 +410,7 @@ def test_a_text_that_the_embedder_does_not_take_keeps_no_other_from_it(opening: 
     assert "could not be embedded" in str(memory.app.context.semantic_index.trouble)
 
 
-def test_many_searches_at_once_wait_for_each_other(opening: Opening) -> None:
+def test_concurrent_searches_all_succeed(opening: Opening) -> None:
     memory = opening(embedder=WordEmbedder(64))
     memory.store("a red boat")
     embed(memory)
@@ -424,9 +420,7 @@ def test_many_searches_at_once_wait_for_each_other(opening: Opening) -> None:
     assert [["a red boat"]] * 60 == [contents(one) for one in found]
 
 
-def test_an_embedder_that_fails_for_a_while_is_tried_again_though_nobody_asks(
-    opening: Opening, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failed_embedder_is_retried_in_the_background(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "EMBEDDER_PAUSE_SECONDS_MAX", 0.05)
     embedder = Ill()
     memory = opening(embedder=embedder)

@@ -1,4 +1,4 @@
-"""A large backlog is worked off in few commits, and no search counts all of it."""
+"""A large backlog is processed in few commits, and searches do not count all of it."""
 
 from cortex.base import limits
 from cortex.memory.background import backlog, semantic_index
@@ -15,7 +15,7 @@ def open_with_backlog(opening, count):
     return memory
 
 
-def test_rounds_grow_while_they_are_quick(opening, monkeypatch):
+def test_batches_grow_while_they_are_fast(opening, monkeypatch):
     memory, sizes, store = open_with_backlog(opening, 1_000), [], backlog.store_vectors
     monkeypatch.setattr(semantic_index, "ROUND_SECONDS", 3_600)
     monkeypatch.setattr(backlog, "_SHARE", 0)
@@ -27,7 +27,7 @@ def test_rounds_grow_while_they_are_quick(opening, monkeypatch):
     assert (1_000,) == memory.sql().execute("SELECT count(DISTINCT revision_id) FROM vector").fetchone()
 
 
-def test_a_search_says_that_it_stopped_counting(opening, monkeypatch):
+def test_pending_count_is_reported_as_a_lower_bound(opening, monkeypatch):
     monkeypatch.setattr(limits, "PENDING_COUNTED_MAX", 20)
 
     found = open_with_backlog(opening, 30).call(SearchFacts(query="box", all_projects=True))

@@ -1,4 +1,4 @@
-"""What is derived after commits stands back while people wait for other things."""
+"""Background indexing yields to foreground requests."""
 
 import itertools
 import threading
@@ -38,14 +38,14 @@ def rounds(asked: Callable[[], int]) -> list[bool]:
     return seen
 
 
-def test_on_few_cores_rounds_are_small_while_requests_come(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batches_shrink_under_load_on_few_cores(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine, "cores", lambda: 1)
     many = itertools.count(step=background_worker.WORKER_CROWD + 1)
 
     assert [False, True, True] == rounds(lambda: next(many))
 
 
-def test_with_cores_to_spare_or_nobody_asking_nothing_stands_back(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_throttling_when_idle_or_with_spare_cores(monkeypatch: pytest.MonkeyPatch) -> None:
     many = itertools.count(step=background_worker.WORKER_CROWD + 1)
     monkeypatch.setattr(machine, "cores", lambda: 16)
 
@@ -77,7 +77,7 @@ class Counted(WordEmbedder):
         ("somebody's server", 1, limits.EMBED_BATCH),
     ],
 )
-def test_the_local_model_takes_few_texts_at_a_time_where_it_needs_the_core_of_others(
+def test_local_model_uses_small_batches_when_sharing_a_core(
     opening: Opening, monkeypatch: pytest.MonkeyPatch, name: str, cores: int, most: int
 ) -> None:
     monkeypatch.setattr(machine, "cores", lambda: cores)

@@ -21,7 +21,7 @@ def test_a_single_node_has_nothing_to_compare_with(memory: Memory, asked: r.Chec
         memory.call(asked)
 
 
-def test_a_copied_device_is_found_forked_and_rejoins_and_a_wrong_row_is_named(
+def test_check_finds_forks_and_wrong_rows_and_a_copy_can_rejoin(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # No wait runs out because the machine is slow.

@@ -104,7 +104,7 @@ def test_too_many_entries_and_malformed_heads_are_refused(trio: Trio) -> None:
         heads.compare_heads(ana.tx, {"origin": "-1:00"})
 
 
-def test_messages_keep_their_limits_but_a_large_batch_travels_whole(trio: Trio) -> None:
+def test_messages_respect_limits_but_never_split_a_batch(trio: Trio) -> None:
     ana, ben, _ = trio
     for count in (4, 4, 30, 4):
         ana.store_many(count)
@@ -130,7 +130,7 @@ def test_the_file_verifies_after_every_slice(trio: Trio) -> None:
 
 
 @pytest.mark.parametrize("shape", ["facts", "origins", "revisions", "turns"])
-def test_the_work_of_taking_in_grows_linearly(trio: Trio, shape: str) -> None:
+def test_intake_work_grows_linearly(trio: Trio, shape: str) -> None:
     ana, *receivers = trio
     fact_id, steps = ana.store("first"), []
     for receiver, numbers in zip(receivers, (range(50), range(50, 200)), strict=True):
@@ -148,7 +148,7 @@ def test_the_work_of_taking_in_grows_linearly(trio: Trio, shape: str) -> None:
     assert 0 < steps.count("cai") < 6 * steps.count("ben")
 
 
-def test_a_clock_far_ahead_is_taken_and_reported_but_raises_no_clock(trio: Trio) -> None:
+def test_future_timestamp_is_accepted_without_advancing_the_clock(trio: Trio) -> None:
     ana, ben, cai = trio
     ana.skew, cai.skew = YEAR, 400
     ana.store("from the future")
@@ -161,7 +161,7 @@ def test_a_clock_far_ahead_is_taken_and_reported_but_raises_no_clock(trio: Trio)
     assert times.later(chain.logs(cai.tx)[0].ts, seconds=1e-6) == recorded_at
 
 
-def test_a_revision_is_believed_again_when_its_parent_arrives_from_the_future(trio: Trio) -> None:
+def test_revision_is_current_again_when_a_future_dated_parent_arrives(trio: Trio) -> None:
     ana, ben, cai = trio
     fact_id = cai.store("first")
     cai.store("next turn", thread="t", seq=2)
@@ -182,7 +182,7 @@ def test_a_revision_is_believed_again_when_its_parent_arrives_from_the_future(tr
     invariants.check_derived(cai)
 
 
-def test_forgetting_a_turn_with_unsettled_revisions_leaves_it_in_no_window(trio: Trio) -> None:
+def test_forgotten_turn_with_conflicting_revisions_leaves_all_windows(trio: Trio) -> None:
     ana, ben, cai = trio
     fact_id = ana.store("secret one", thread="t", seq=1)
     ana.store("next turn", thread="t", seq=2)
@@ -196,7 +196,7 @@ def test_forgetting_a_turn_with_unsettled_revisions_leaves_it_in_no_window(trio:
     invariants.check_derived(ben)
 
 
-def test_an_older_copy_of_a_file_takes_back_its_own_signed_entries(trio: Trio) -> None:
+def test_older_copy_recovers_its_own_signed_entries(trio: Trio) -> None:
     ana, ben, _ = trio
     ana.store("one")
     older = ana.dump()
@@ -211,7 +211,7 @@ def test_an_older_copy_of_a_file_takes_back_its_own_signed_entries(trio: Trio) -
     assert ([False, True], []) == ([log.active for log in chain.logs(ana.tx)], ana.verify())
 
 
-def test_a_fork_is_not_taken_and_rejoining_loses_nothing(trio: Trio) -> None:
+def test_fork_is_refused_and_rejoining_loses_nothing(trio: Trio) -> None:
     ana, copy, _ = trio
     ana.store_many(200)
     copy.load(ana.dump())
@@ -229,7 +229,7 @@ def test_a_fork_is_not_taken_and_rejoining_loses_nothing(trio: Trio) -> None:
     assert [] == ana.verify() == copy.verify()
 
 
-def test_a_foreign_rename_moves_no_rows_and_a_join_moves_the_smaller_project(trio: Trio) -> None:
+def test_remote_rename_moves_no_rows_and_join_moves_the_smaller_project(trio: Trio) -> None:
     ana, ben, _ = trio
     ana.store_many(90, project="large")
     ana.store_many(60, project="small")
@@ -245,7 +245,7 @@ def test_a_foreign_rename_moves_no_rows_and_a_join_moves_the_smaller_project(tri
     invariants.check_derived(ben)
 
 
-def test_a_snapshot_of_more_logs_than_a_cursor_names_holds(trio: Trio) -> None:
+def test_snapshot_is_stable_with_more_logs_than_a_cursor_holds(trio: Trio) -> None:
     ana, ben, _ = trio
     for number in range(pages.NAMED_LOGS_MAX + 3):
         ana.restart()

@@ -1,4 +1,4 @@
-"""Operations on real files that have taken in each other's entries."""
+"""Operations on real databases that have merged each other's entries."""
 
 import asyncio
 from contextlib import closing
@@ -63,7 +63,7 @@ def collide(pair: Pair, *changes: list[str | None]) -> str:
         (["A"], ["B", None], "other", ["A"]),
     ],
 )
-def test_a_conflict_settled_on_one_node_is_settled_on_both(
+def test_conflict_resolved_on_one_node_is_resolved_on_both(
     pair: Pair, by_ana: Any, by_ben: Any, keep: Any, believed: list[str]
 ) -> None:
     ana, ben = pair
@@ -93,7 +93,7 @@ def test_changes_that_agree_are_no_conflict(pair: Pair) -> None:
     assert [] == pair[0].call(r.ListConflicts(settled=True)).conflicts
 
 
-def test_conflicts_come_in_pages_within_reach_and_go_with_their_fact(pair: Pair) -> None:
+def test_conflicts_are_paged_access_filtered_and_erased_with_their_fact(pair: Pair) -> None:
     ana, ben = pair
     older, newer = collide(pair, ["zebra crossing"], ["B"]), collide(pair, ["C"], ["D"])
     first = ana.call(r.ListConflicts(limit=1))
@@ -135,7 +135,7 @@ def test_cursors_outlive_a_merge_and_then_work_on_any_node(
     assert ana.call(r.Recall()) == ben.call(r.Recall())
 
 
-def test_another_process_sees_what_was_taken_in_despite_its_caches(opening: Opening) -> None:
+def test_other_process_sees_merged_entries_despite_its_caches(opening: Opening) -> None:
     ana = opening("ana.db")
     ben, reader = opening("ben.db", embedder=WordEmbedder(64)), opening("ben.db", embedder=WordEmbedder(64))
     ana.store("other things", project="new")
@@ -158,7 +158,7 @@ def test_another_process_sees_what_was_taken_in_despite_its_caches(opening: Open
 
 
 @pytest.mark.parametrize(("ahead", "visible"), [(400, 1), (86_400, 0)])
-def test_a_fast_clock_elsewhere_does_not_switch_kept_answers_off(memory: Memory, ahead: int, visible: int) -> None:
+def test_fast_peer_clock_does_not_disable_the_query_cache(memory: Memory, ahead: int, visible: int) -> None:
     memory.hold_background()
     with Memory(memory.path.with_name("fast.db"), memory.home, Clock(Clock().advance(seconds=ahead))) as fast:
         fast.store("early kayak")
@@ -233,7 +233,7 @@ def test_a_repeated_store_does_not_bring_back_a_forgotten_fact(pair: Pair) -> No
         store_with_key(ben, "once")
 
 
-def test_reasons_are_taken_only_if_they_match_the_log_and_their_fact_is_not_forgotten(memory: Memory) -> None:
+def test_reasons_must_match_the_log_and_an_unforgotten_fact(memory: Memory) -> None:
     kept, forgotten = memory.store("kept").id, memory.store("forgotten").id
     for fact_id in (kept, forgotten):
         memory.call(r.CastVote(id=fact_id, vote=-1, reason="outdated", agent="carol"))
