@@ -1,7 +1,7 @@
-"""Everything that Cortex can do, imported in steps: one module, everyday operations, all of the memory, code memory.
+"""The catalog of all operations, imported lazily.
 
-A step is taken when one of its operations is looked up, or when `MEMORY_OPERATIONS` or `OPERATIONS` is asked for.
-Importing is most of the time of a command such as `cortex store`.
+A lookup loads more operations until it finds a match: first the request's own module, then the everyday operations,
+then all memory operations, then code memory. Imports take most of the time of a command such as `cortex store`.
 """
 
 import functools
@@ -22,7 +22,7 @@ _outputs: dict[type[Struct], Output] = {}
 
 
 def load_module_operations(module: str) -> tuple[Operation, ...]:
-    """Import a module and return the operations that it holds, alone or in tuples. Looking them up loads no others."""
+    """Import a module and register its operations, including those in tuples, without loading any others."""
     values = list(vars(importlib.import_module(module)).values())
     items = (item for value in values for item in (value if isinstance(value, tuple) else (value,)))
     operations = tuple(item for item in items if isinstance(item, Operation))
@@ -32,8 +32,8 @@ def load_module_operations(module: str) -> tuple[Operation, ...]:
 
 
 def load_everyday_operations() -> tuple[Operation, ...]:
-    """The operations that store, search and read facts."""
-    from cortex.ops.facts import read, write  # a command needs only its own
+    """Load the operations that store, search and read facts."""
+    from cortex.ops.facts import read, write  # imported late for fast start-up
     from cortex.ops.search import hook_facts, recall, search
 
     searching = (search.find, recall.brief, hook_facts.select_hook_facts)
@@ -41,8 +41,8 @@ def load_everyday_operations() -> tuple[Operation, ...]:
 
 
 def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
-    """The journal's commands that change facts."""
-    from cortex.ops.facts import commands, erase, retract_many  # a read needs none of them
+    """Load the journal commands that change facts."""
+    from cortex.ops.facts import commands, erase, retract_many  # imported late: reads do not need them
 
     return (
         commands.FactsStored,
@@ -57,22 +57,22 @@ def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
 
 
 def load_memory_operations() -> tuple[Operation, ...]:
-    """All operations but those of code memory."""
-    from cortex.ops import memory_operations  # an everyday command needs few of them
+    """Load all operations except those of code memory."""
+    from cortex.ops import memory_operations  # imported late for fast start-up
 
     return memory_operations.OPERATIONS
 
 
 @functools.cache
 def load_operations() -> tuple[Operation, ...]:
-    """All operations, those of code memory last."""
-    from cortex.ops.code import operations as code  # a process that does not use code memory imports none of it
+    """Load all operations, with those of code memory last."""
+    from cortex.ops.code import operations as code  # imported late: many processes never use code memory
 
-    every = (*load_memory_operations(), *code.OPERATIONS)
-    assert len({operation.request for operation in every}) == len(every), "a request belongs to one operation"
-    assert len({operation.method for operation in every}) == len(every), "a method belongs to one operation"
-    _record_outputs(every)
-    return every
+    operations = (*load_memory_operations(), *code.OPERATIONS)
+    assert len({operation.request for operation in operations}) == len(operations), "a request belongs to one operation"
+    assert len({operation.method for operation in operations}) == len(operations), "a method belongs to one operation"
+    _record_outputs(operations)
+    return operations
 
 
 def _record_outputs(operations: tuple[Operation, ...]) -> None:
@@ -80,12 +80,12 @@ def _record_outputs(operations: tuple[Operation, ...]) -> None:
 
 
 def find_output(response: Struct) -> Output | None:
-    """How the operation that gave this response wants it shown; None where that is left to the faces."""
+    """Return the formatters declared for this type of response, or None if each interface chooses its own."""
     return _outputs.get(type(response))
 
 
 class OperationIndex(Mapping[K, Operation]):
-    """Operations by one of their properties. A key that is not among the loaded ones loads the next step."""
+    """Operations indexed by one attribute. Looking up an unknown key loads more operations."""
 
     def __init__(self, key_of: Callable[[Operation], K]) -> None:
         self._key_of = key_of
@@ -101,7 +101,7 @@ class OperationIndex(Mapping[K, Operation]):
         )
 
     def _find_in_own_module(self, key: K) -> Operation | None:
-        """Most requests are declared next to their operation, in a module that the caller has imported already."""
+        """Look for the operation in its request's module, which usually declares it and is already imported."""
         if not isinstance(key, type) or not key.__module__.startswith("cortex.ops."):
             return None
         return self.add(load_module_operations(key.__module__)).get(key)
@@ -113,7 +113,7 @@ class OperationIndex(Mapping[K, Operation]):
         return len(self.add(load_operations()))
 
     def add(self, operations: tuple[Operation, ...]) -> dict[K, Operation]:
-        """Make these operations known, so that looking them up loads no others. Returns all that are known."""
+        """Register operations so that looking them up loads nothing else. Return all registered operations."""
         self.loaded = added = {self._key_of(operation): operation for operation in operations} | self.loaded
         return added
 

@@ -1,4 +1,4 @@
-"""From a job to an operation: running it for the caller of a context, and declaring it for all faces."""
+"""Adapters that run a code memory job for a caller and declare the job as an operation."""
 
 import asyncio
 import contextvars
@@ -21,7 +21,8 @@ T = TypeVar("T")
 
 WAITING_JOBS_MAX = 32
 
-# Not the event loop's own threads: jobs that wait for a long index would leave none to the memory's operations.
+# A separate pool, because jobs that wait for a long indexing run would use up the event loop's default threads and
+# block all other operations.
 _threads = ThreadPoolExecutor(WAITING_JOBS_MAX, thread_name_prefix="cortex-code")
 _opening = threading.Lock()
 
@@ -35,7 +36,7 @@ def declare(
     answer: Callable[[Context, Any], Awaitable[Struct]] | None = None,
     **options: Any,
 ) -> Operation:
-    """The operation that runs `job`, through `answer` if given. `options` replace the defaults below."""
+    """Declare an operation that runs `job`, using the handler `answer` if set. `options` override the defaults."""
 
     async def run(ctx: Context, request: Job[Struct]) -> Struct:
         return await (answer or run_job)(ctx, request)
@@ -77,7 +78,7 @@ async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T])
 
 
 def open_client(ctx: Context) -> CodeClient:
-    """The application's client, which is made on first use and closed with the application."""
+    """Return the application's code client, creating it on first use. It is closed with the application."""
     with _opening:
         if ctx.code.client is None:
             ctx.code.client = CodeClient(ctx.settings)
@@ -87,11 +88,11 @@ def open_client(ctx: Context) -> CodeClient:
 
 
 def describe_caller(caller: Caller) -> JobCaller:
-    """What a job needs to know of a caller."""
+    """Convert a caller to the form that jobs receive."""
     try:
         folder = None if caller.folder is None else str(caller.folder.absolute())
     except OSError:
-        raise Unavailable("the working directory is gone", "change to a folder that exists") from None
+        raise Unavailable("the working directory no longer exists", "change to a folder that exists") from None
     return JobCaller(
         actor=caller.actor,
         project=caller.project,
@@ -105,9 +106,9 @@ def describe_caller(caller: Caller) -> JobCaller:
 
 
 def _refuse_secrets(job: Job[Any]) -> None:
-    from cortex.ops.refuse_secrets import TO_ALLOW, refuse_secret  # most jobs need no scanner, which is slow to load
+    from cortex.ops.refuse_secrets import TO_ALLOW, refuse_secret  # imported late: the scanner loads slowly
 
-    hint = "leave it out and say where it is kept instead" + TO_ALLOW * hasattr(job, "allow_secret")
+    hint = "leave the secret out and say where it is stored instead" + TO_ALLOW * hasattr(job, "allow_secret")
     for field in job.free_text:
         value = getattr(job, field) or ()
         for text in [value] if isinstance(value, str) else value:

@@ -1,4 +1,4 @@
-"""How up to date a member's votes, agents and keys have to be before an operation runs."""
+"""Rules for when a cluster member must catch up on votes, agents and keys before it runs an operation."""
 
 from contextlib import suppress
 from typing import Annotated, Literal
@@ -10,15 +10,18 @@ from cortex.ops import journal
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 
-# Without a majority an admin's request goes on after this wait: it may only read, and a change fails by itself.
+# If no majority responds in this time, an admin request proceeds anyway. That is safe, because a write without a
+# majority fails on its own.
 REFRESH_SECONDS = 1.0
 
 Consistency = Annotated[
     Literal["local", "linearizable"],
-    Meta(description="In a cluster, linearizable first waits for every vote that any member has acknowledged."),
+    Meta(
+        description="In a cluster, `linearizable` makes the read wait for every vote that any member has acknowledged."
+    ),
 ]
 
-# Votes are checked where they are applied, so they need no second round through the cluster.
+# Votes are validated when they are applied, so they need no extra round trip to the cluster.
 _VOTES = frozenset({"vote.cast", "vote.cast_batch"})
 
 
@@ -35,7 +38,7 @@ async def catch_up_if_needed(ctx: Context, operation: Operation, request: Struct
 
 
 async def refresh_view(ctx: Context) -> bool:
-    """On a member, learn what the others have acknowledged, if a majority answers soon. Returns whether it did."""
+    """Catch up with the other cluster members if a majority responds in time. Return whether that succeeded."""
     if await ctx.database.read(journal.read_ordering) == "cluster":
         with suppress(Unavailable):
             await ctx.journal.catch_up(REFRESH_SECONDS)

@@ -1,4 +1,4 @@
-"""What an operation may use: the database, the journal, who calls, and the sources of time and randomness."""
+"""The context of an operation: the database, the journal, the caller, and sources of time and randomness."""
 
 import asyncio
 import os
@@ -38,36 +38,39 @@ R = TypeVar("R", bound=Struct)
 
 @dataclass(frozen=True)
 class Caller:
-    """Who calls: the name written on changes, the face it came through, and the project it works in."""
+    """The caller of an operation: the name recorded on its changes, the interface it used, and its project."""
 
     actor: str
     face: str
     project: str
-    # Over MCP a model picks the id; what cannot be undone takes the whole of it.
+    # Set for MCP. A model may mistype an id, so irreversible operations require the full id.
     full_ids: bool = False
-    # Whether the name is only what a client calls itself: it may not sign with a key that an agent has for itself.
+    # True if the name is self-declared. Such a caller may not sign with an agent's own signing key.
     claimed: bool = False
-    # Whether nobody else waits for this process, so that long work may run in it.
+    # True if no other caller is waiting for this process, so long-running work can run in it.
     alone: bool = False
-    # What it may do and which projects it may see.
+    # The caller's scope and project access.
     grant: Permissions = EVERYTHING
-    # Where it works on this machine; a relative path follows the working directory. None over a network.
+    # The caller's folder on this machine, or None for a remote caller. A relative path starts at the working directory.
     folder: Path | None = None
-    # Whether a person types the command and sees its output.
+    # True if a person typed the command and sees its output.
     at_terminal: bool = False
-    # Whether an MCP server passes the request on over REST.
+    # True if an MCP server forwarded the request over REST.
     for_model: bool = False
 
 
 class CodeHandle:
-    """Holds the client of code memory once an operation has needed it, for all contexts of an application."""
+    """The lazily created code memory client, shared by all contexts of an application."""
 
     client: "CodeClient | None" = None
     _folder: str | None = None
     _is_in_use = False
 
     def has_workspaces(self, settings: Settings) -> bool:
-        """Whether code memory is in use. Every store asks, so this imports nothing and mostly takes one system call."""
+        """Check whether code memory is in use.
+
+        Every store calls this, so it imports nothing and usually needs one system call.
+        """
         self._folder = self._folder or str(settings.code_folder)
         if not self._is_in_use and settings.code_enabled != "off" and os.access(self._folder, os.F_OK):
             self._is_in_use = any(settings.code_folder.glob("[!.]*/work.db"))
@@ -75,16 +78,16 @@ class CodeHandle:
 
 
 class OpenFile(Protocol):
-    """An open application, which lives in a higher layer."""
+    """The interface of an open application. The implementation is in a higher layer."""
 
     context: "Context"
 
     def close(self) -> None:
-        """Close its database."""
+        """Close the application's database."""
 
 
 class PrivateHandle:
-    """Opens the private file at its first use. Without a `path` the application cannot have one."""
+    """A handle that opens the private database on first use. Without a `path`, there can be no private database."""
 
     def __init__(self, path: str = "", open_file: Callable[[], OpenFile] | None = None) -> None:
         self._path = path
@@ -93,28 +96,28 @@ class PrivateHandle:
         self._opening = threading.Lock()
 
     def exists(self) -> bool:
-        """Asked for every request, so that a running server notices at once when another process creates the file."""
+        """Check the disk on every call, so that a running server notices when another process creates the database."""
         return self._app is not None or (self._open_file is not None and os.access(self._path, os.F_OK))
 
     async def open(self, ctx: "Context | None" = None) -> "Context":
-        """The context of the private file, for the caller of `ctx`. Creates the file if it is missing."""
+        """Return a context for the private database, with the caller of `ctx`. Create the database if it is missing."""
         own = (self._app or await asyncio.to_thread(self._open)).context
         if ctx is None:
             return own
         return replace(own, caller=ctx.caller, progress=ctx.progress, emit=ctx.emit, called=ctx.called)
 
     async def keeps_user(self) -> bool:
-        """Whether this memory keeps its `user` facts in the private file."""
-        from cortex.memory import private_facts  # most stores do not need it
+        """Check whether facts of the project `user` are stored in the private database."""
+        from cortex.memory import private_facts  # imported late: most stores do not need it
 
         return self.exists() and await (await self.open()).database.read(private_facts.keeps_user)
 
     def version(self) -> int | None:
-        """A number that changes with the file; None until it is open."""
+        """Return a number that changes whenever the private database does, or None if it is not open."""
         return None if self._app is None else self._app.context.database.version()
 
     def close(self) -> None:
-        """Close the file if it was opened."""
+        """Close the private database if it was opened."""
         with self._opening:
             app, self._app = self._app, None
         if app is not None:
@@ -122,19 +125,19 @@ class PrivateHandle:
 
     def _open(self) -> OpenFile:
         if self._open_file is None:
-            raise Invalid("this memory cannot have a private file", "open it with `cortex.open` or the command line")
+            raise Invalid("private facts are not available on this connection", "use `cortex.open` or the command line")
         with self._opening:
             self._app = self._app or self._open_file()
             return self._app
 
 
 def _refuse_membership() -> Any:
-    raise Invalid("a cluster's operations need an open file", "use `cortex.open` or the command line")
+    raise Invalid("cluster operations need an open database", "use `cortex.open` or the command line")
 
 
 @dataclass(frozen=True)
 class Context:
-    """Handed to every operation."""
+    """The resources and caller information that every operation receives."""
 
     database: Database
     journal: "Journal"
@@ -144,51 +147,51 @@ class Context:
     answers: AnswerCache
     keyring: Keyring
     caller: Caller
-    # `invoke.invoke_request`, which imports every operation and so cannot be imported by one. See `call`.
+    # Set to `invoke.invoke_request`. Operations cannot import that module, because it imports them. See `call`.
     invoke_request: Callable[..., Awaitable[Any]]
-    # What is left of memory and disk; None where nobody looks.
+    # Monitors free memory and disk space. None if they are not monitored.
     resource_guard: ResourceGuard | None = None
-    # Where findings are told. Without a webhook they are in the program's log alone.
+    # Receives findings. Without a webhook, they are only logged.
     alerts: Alerts = field(default_factory=Alerts)
     progress: Progress = silent
-    # Where an operation streams lines to; None where the face has no such place.
+    # Receives the lines that an operation streams. None if the interface cannot stream.
     emit: Callable[[bytes], None] | None = None
-    # What files of a caller on another machine are called there, by their path here.
+    # Maps the local path of an uploaded file to its name on the caller's machine.
     called: Mapping[str, str] = field(default_factory=dict)
     clock: Callable[[], str] = field(default=times.now)
-    # What is called before the file is closed.
+    # Callbacks that run before the database is closed.
     ending: list[Callable[[], None]] = field(default_factory=list)
     store_pace: StorePace = field(default_factory=StorePace)
     sync: SyncHandle = field(default_factory=SyncHandle)
     private: PrivateHandle = field(default_factory=PrivateHandle)
-    # Whether the `user` facts of this file are other people's, so that searches leave them out.
+    # True if the `user` facts in this database belong to other people, so searches must exclude them.
     hides_user: bool = False
-    # The tag of the facts that the caller's client loads by itself, so that a briefing leaves them out.
+    # Briefings omit facts with this tag, because the caller's client already loads them itself.
     hides_tag: str | None = None
     code: CodeHandle = field(default_factory=CodeHandle)
-    # None unless this process serves a member of a cluster.
+    # None unless this process runs a cluster member.
     cluster: "RunningMember | None" = None
     # Returns `MembershipCommands`, whose methods take a Context. Call it through `cluster.membership.load_commands`.
     load_membership: Callable[[], Any] = field(default=_refuse_membership)
 
     @property
     def reach(self) -> ProjectAccess:
-        """The projects that the caller may see."""
+        """The projects that the caller may access."""
         return self.caller.grant.reach
 
     async def call(self, request: Request[R], *, decoded: bool = False) -> R:
-        """Run another operation as the caller, with its permission check and its routing to the private file."""
+        """Run another operation as the same caller, with the usual permission check and private routing."""
         response: R = await self.invoke_request(self, request, decoded=decoded)
         return response
 
     def now(self) -> str:
-        """The wall clock, in stored form."""
+        """Return the current time in the stored format."""
         return self.clock()
 
     def new_id(self) -> str:
-        """A new UUIDv7."""
+        """Return a new UUIDv7."""
         return ids.uuid7(times.micros(self.now()))
 
     def new_salt(self) -> bytes:
-        """The 16 random bytes that keep a digest from being guessed."""
+        """Return 16 random bytes, which prevent guessing a text from its digest."""
         return random_bytes.random_block()

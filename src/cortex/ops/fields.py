@@ -1,4 +1,4 @@
-"""The fields that requests share, each with its description and bounds, written once."""
+"""Fields shared by requests, each with its description and limits."""
 
 import json
 import re
@@ -25,7 +25,7 @@ _NOT_IN_REASONS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def pattern(pattern: str, words: str, description: str | None = None) -> Meta:
-    """A text of one form; `words` say it to whoever gave another."""
+    """Return a constraint that a string must match `pattern`. `words` describes the format in error messages."""
     return Meta(description=description, pattern=rf"\A{pattern}\Z", extra={"form": words})
 
 
@@ -33,14 +33,16 @@ AGENT = AGENT_PATTERN
 AGENT_FORM = f"1 to {limits.AGENT_CHARS_MAX} letters, digits, dots, dashes, '_' and '@'"
 UUID = events.UUID
 
-Signature = Annotated[str, pattern(r"[0-9a-f]{128}", "128 hex digits in small letters")]
+Signature = Annotated[str, pattern(r"[0-9a-f]{128}", "128 lowercase hex digits")]
 Salt = Annotated[
     str,
-    pattern(events.SALT, "32 to 128 hex digits in small letters", "The salt in hex that reason_digest is of."),
+    pattern(events.SALT, "32 to 128 lowercase hex digits", "The salt of reason_digest, in hex."),
 ]
 
 Content = Annotated[str, Meta(description="The fact: one self-contained statement, in plain text.")]
-Project = Annotated[str, Meta(description="Project; the current one unless given.", max_length=limits.NAME_CHARS_MAX)]
+Project = Annotated[
+    str, Meta(description="Project name. Default: the current project.", max_length=limits.NAME_CHARS_MAX)
+]
 Type = Annotated[
     str,
     Meta(
@@ -54,28 +56,32 @@ Tags = Annotated[list[Tag], Meta(description="Tags.", max_length=limits.TAGS_MAX
 Key = Annotated[
     str,
     Meta(
-        description="Slot: a newer fact with the same project and key takes the older one's place.",
+        description="Names a value that changes. A newer fact with the same key and project replaces the older one.",
         min_length=1,
         max_length=limits.KEY_CHARS_MAX,
     ),
 ]
-Source = Annotated[str, Meta(description="Where it comes from.", min_length=1, max_length=limits.SOURCE_CHARS_MAX)]
-MetaObject = Annotated[dict[str, Any], Meta(description="Further data, as a JSON object.")]
+Source = Annotated[
+    str, Meta(description="Where the fact comes from.", min_length=1, max_length=limits.SOURCE_CHARS_MAX)
+]
+MetaObject = Annotated[dict[str, Any], Meta(description="Extra data, as a JSON object.")]
 Thread = Annotated[
-    str, Meta(description="Conversation or document it is part of.", min_length=1, max_length=limits.KEY_CHARS_MAX)
+    str, Meta(description="The fact's conversation or document.", min_length=1, max_length=limits.KEY_CHARS_MAX)
 ]
 Seq = Annotated[int, Meta(description="Position in the thread.", ge=0, le=limits.SEQ_MAX)]
-ValidFrom = Annotated[Instant, Meta(description="When it began to be true: a date, a time or 7d (ago). Default: now.")]
+ValidFrom = Annotated[Instant, Meta(description="When it became true: a date, a time or 7d (ago). Default: now.")]
 ValidUntil = Annotated[Deadline, Meta(description="When it stops being true: its last day, a time or 7d (from now).")]
-Since = Annotated[Instant, Meta(description="Only facts dated from then on: a date, a time or 7d (ago).")]
-Until = Annotated[LastInstant, Meta(description="Only facts dated up to then. A date includes that day.")]
+Since = Annotated[Instant, Meta(description="Only facts dated at or after this: a date, a time or 7d (ago).")]
+Until = Annotated[LastInstant, Meta(description="Only facts dated up to this time. A date includes that day.")]
 FactId = Annotated[
     str,
-    Meta(description="Id of the fact, or its last 8 hex digits as they are shown.", min_length=1, max_length=64),
+    Meta(description="The fact's id, or its last 8 hex digits.", min_length=1, max_length=64),
 ]
-IfRevision = Annotated[int, Meta(description="Only if the fact is still at this revision.", ge=1, le=limits.SEQ_MAX)]
-AsOf = Annotated[Instant, Meta(description="What was true then: a date, a time or 7d (ago). Default: now.")]
-KnownAt = Annotated[Instant, Meta(description="What was believed then: a date, a time or 7d (ago). Default: now.")]
+IfRevision = Annotated[
+    int, Meta(description="Fail unless the fact is still at this revision.", ge=1, le=limits.SEQ_MAX)
+]
+AsOf = Annotated[Instant, Meta(description="Show facts true at this date, time or 7d (ago). Default: now.")]
+KnownAt = Annotated[Instant, Meta(description="Show facts as recorded at this date, time or 7d (ago). Default: now.")]
 Types = Annotated[list[Type], Meta(description="Only these types.", max_length=limits.TAGS_MAX)]
 HasTags = Annotated[list[Tag], Meta(description="Only facts that have all of these tags.", max_length=limits.TAGS_MAX)]
 ByAgent = Annotated[
@@ -86,53 +92,53 @@ ByAgent = Annotated[
         max_length=limits.AGENT_CHARS_MAX,
     ),
 ]
-AllProjects = Annotated[bool, Meta(description="Look in every project.")]
-Limit = Annotated[int, Meta(description="How many at most.", ge=1, le=limits.PAGE_MAX)]
-# Files lie where the caller is: `file_fields.py` says what becomes of them over a network.
+AllProjects = Annotated[bool, Meta(description="Include all projects.")]
+Limit = Annotated[int, Meta(description="Maximum number of results.", ge=1, le=limits.PAGE_MAX)]
+# Paths refer to the caller's machine. See `file_fields.py` for how files are sent over a network.
 FilePath = Annotated[str, Meta(min_length=1, max_length=4096, extra={"file": "read"})]
 NewPath = Annotated[str, Meta(min_length=1, max_length=4096, extra={"file": "made"})]
 KeyPath = Annotated[str, Meta(min_length=1, max_length=4096, extra={"file": "private"})]
-Cursor = Annotated[str, Meta(description="`next` of the page before.", max_length=limits.CURSOR_CHARS_MAX)]
+Cursor = Annotated[str, Meta(description="The `next` value of the previous page.", max_length=limits.CURSOR_CHARS_MAX)]
 
 
-def path_of(given: str) -> Path:
-    """A path as it was given. Raises Invalid for a text that is none, Unavailable where it cannot be seen."""
+def path_of(text: str) -> Path:
+    """Convert a string to a path. Raises Invalid if it is not valid Unicode, and Unavailable if it is inaccessible."""
     try:
-        given.encode()
+        text.encode()
     except UnicodeEncodeError:
-        raise Invalid(f"{ascii(given)[:80]} is not a path", "give a name that UTF-8 can hold") from None
-    path = Path(given)
+        raise Invalid(f"invalid path {ascii(text)[:80]}", "use a name that is valid UTF-8") from None
+    path = Path(text)
     files.stat_or_none(path)
     return path
 
 
-def project_name(ctx: Context, given: str | None) -> str:
-    """The project of a request: the one given, else the caller's. Raises Forbidden for one out of reach."""
-    if given is not None:
-        name = project_detection.check_name(given)
+def project_name(ctx: Context, project: str | None) -> str:
+    """Return the requested project, or the caller's by default. Raises Forbidden if the caller may not access it."""
+    if project is not None:
+        name = project_detection.check_name(project)
         ctx.caller.grant.check_project(name)
         return name
     if not ctx.reach.includes(ctx.caller.project):
-        # Not by its name, which may be that of a folder of the node.
+        # Do not name the project, because the name may come from a folder on the server.
         raise Forbidden(
-            "this key does not reach the project that is used when none is given",
-            f"give another: {ctx.caller.grant.reached}",
+            "this API key has no access to the default project",
+            f"specify a project; {ctx.caller.grant.reached}",
         )
     return ctx.caller.project
 
 
-def list_projects(ctx: Context, given: str | None, *, every: bool) -> tuple[str, ...] | None:
-    """Where a list looks: the project; None for every project."""
-    if every and given is not None:
-        raise Invalid("both project and all_projects are given", "give one of them")
-    return None if every else (project_name(ctx, given),)
+def list_projects(ctx: Context, project: str | None, *, every: bool) -> tuple[str, ...] | None:
+    """Return the projects that a listing covers, or None for all projects."""
+    if every and project is not None:
+        raise Invalid("`project` and `all_projects` cannot be combined", "pass only one of them")
+    return None if every else (project_name(ctx, project),)
 
 
-def search_projects(ctx: Context, given: str | None, *, every: bool) -> tuple[str, ...] | None:
-    """Where a search looks: the project, and `user` where that is in reach; None for every project."""
-    names = list_projects(ctx, given, every=every)
-    also = (project_detection.USER,) if ctx.reach.includes(project_detection.USER) and not ctx.hides_user else ()
-    return None if names is None else tuple(dict.fromkeys((*names, *also)))
+def search_projects(ctx: Context, project: str | None, *, every: bool) -> tuple[str, ...] | None:
+    """Return the projects that a search covers, including `user` if accessible, or None for all projects."""
+    names = list_projects(ctx, project, every=every)
+    personal = (project_detection.USER,) if ctx.reach.includes(project_detection.USER) and not ctx.hides_user else ()
+    return None if names is None else tuple(dict.fromkeys((*names, *personal)))
 
 
 def filters(
@@ -143,10 +149,10 @@ def filters(
     key: str | None = None,
     thread: str | None = None,
 ) -> Filters:
-    """The filters of a request. Raises Invalid for what no fact can have."""
-    for name, wanted in (("a type", types), ("a tag", tags), ("key", [key]), ("thread", [thread])):
-        for given in wanted:
-            check_name(name, given)
+    """Build the filters of a request. Raises Invalid for a value that no fact can have."""
+    for name, texts in (("a type", types), ("a tag", tags), ("key", [key]), ("thread", [thread])):
+        for text in texts:
+            check_name(name, text)
     hidden = None if ctx.hides_tag in tags else ctx.hides_tag
     return Filters(
         projects=names,
@@ -160,88 +166,95 @@ def filters(
 
 
 def view(as_of: str | None, known_at: str | None, now: str) -> TimeView:
-    """The point of view of a request: what is true and believed now unless it says otherwise."""
+    """Build the time view of a request. Valid time and recorded time both default to now."""
     return TimeView(as_of=as_of or now, known_at=known_at)
 
 
 def check_range(since: str | None, until: str | None) -> None:
-    """Raise Invalid if no time can lie between `since` and `until`."""
+    """Raise Invalid if `since` is after `until`."""
     if since is not None and until is not None and since > until:
         raise Invalid(f"since ({since}) is after until ({until})", "swap them; a duration such as 7d counts back")
 
 
-def check_name(name: str, given: str | None) -> None:
-    """Raise Invalid for a control character, a lone surrogate or mere space in a short text."""
-    if given is None:
+def check_name(name: str, text: str | None) -> None:
+    """Raise Invalid if a short text is blank, or contains a control character or a lone surrogate."""
+    if text is None:
         return
-    if not given.strip():
-        raise Invalid(f"{name} is empty", "leave it out, or give some text")
-    if not given.isprintable() and (found := next((c for c in given if not c.isprintable() and c != " "), None)):
-        raise Invalid(f"{name} holds the character U+{ord(found):04X}", "give printable text of one line")
+    if not text.strip():
+        raise Invalid(f"{name} is empty", "leave it out, or enter some text")
+    if not text.isprintable() and (char := next((c for c in text if not c.isprintable() and c != " "), None)):
+        raise Invalid(
+            f"{name} contains the unprintable character U+{ord(char):04X}", "use a single line of printable text"
+        )
 
 
 def check_reason(reason: str | None) -> None:
-    """Raise Invalid for a reason without text or with a control character that is no newline or tab, TooLarge."""
+    """Raise Invalid if a reason is blank or has a control character other than newline or tab, or TooLarge."""
     if reason is None:
         return
     check_bytes("reason", reason, limits.REASON_BYTES_MAX)
     if not reason.strip():
-        raise Invalid("the reason is empty", "leave it out, or give some text")
-    if found := _NOT_IN_REASONS.search(reason):
-        raise Invalid(f"the reason holds the character U+{ord(found[0]):04X}", "give text, newlines and tabs")
+        raise Invalid("the reason is empty", "leave it out, or enter some text")
+    if match := _NOT_IN_REASONS.search(reason):
+        raise Invalid(
+            f"the reason contains the control character U+{ord(match[0]):04X}",
+            "use only printable text, newlines and tabs",
+        )
 
 
 def check_content(content: str) -> None:
     """Raise Invalid for empty text or a lone surrogate, TooLarge beyond CONTENT_BYTES_MAX."""
     if not content[:1].isalnum() and not any(char.isprintable() and not char.isspace() for char in content):
-        raise Invalid("the content has nothing to read in it", "give the fact's text")
+        raise Invalid("the content is blank", "enter the fact's text")
     check_bytes("content", content, limits.CONTENT_BYTES_MAX)
 
 
-def check_bytes(name: str, given: str, most: int) -> None:
-    """Raise TooLarge for more than `most` bytes of UTF-8, Invalid for what UTF-8 cannot hold."""
+def check_bytes(name: str, text: str, max_bytes: int) -> None:
+    """Raise TooLarge if the text exceeds `max_bytes` in UTF-8, or Invalid if it cannot be encoded."""
     try:
-        size = len(given.encode())
+        size = len(text.encode())
     except UnicodeEncodeError as error:
-        raise Invalid(f"{name} holds a lone surrogate at character {error.start}", "give valid Unicode text") from None
-    if size > most:
-        raise TooLarge(f"{name} has {size} bytes", f"at most {most} are accepted")
+        raise Invalid(
+            f"{name} contains a lone surrogate at character {error.start}", "use valid Unicode text"
+        ) from None
+    if size > max_bytes:
+        raise TooLarge(f"{name} is too long: {size} bytes", f"at most {max_bytes} are accepted")
 
 
 def meta_text(meta: dict[str, Any] | None) -> str | None:
-    """A meta object as the JSON text that is stored. Raises Invalid for NaN, infinities and deep nesting."""
+    """Encode `meta` as JSON for storage. Raises Invalid for NaN, infinity or deep nesting."""
     if meta is None:
         return None
     _check_depth(meta, limits.META_DEPTH_MAX)
     try:
         text = json.dumps(meta, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
     except (ValueError, TypeError) as error:
-        raise Invalid(f"meta is not JSON ({error})", "give an object of strings, numbers, lists and objects") from None
+        raise Invalid(f"meta is not JSON ({error})", "pass an object of strings, numbers, lists and objects") from None
     check_bytes("meta", text, limits.META_BYTES_MAX)
     return text
 
 
-def tags_text(tags: list[str]) -> str:
-    """Tags as the JSON array that is stored: each once, in the order given."""
+def encode_tags(tags: list[str]) -> str:
+    """Encode tags as a JSON array for storage, in order and without duplicates."""
     return msgspec.json.encode(list(dict.fromkeys(tags))).decode() if tags else "[]"
 
 
 _TIMES = fields_with("time")
 
 
-def as_stored(given: Any) -> dict[str, Any]:
-    """What a fact says, as it was given or is shown, in the form in which the FACT_FIELDS are stored."""
-    said = dict(zip(FACT_FIELDS, said_by(given)))  # noqa: B905 - one value for each field, by its making
+def as_stored(fact: Any) -> dict[str, Any]:
+    """Return the FACT_FIELDS of a request or fact in their stored form."""
+    values = dict(zip(FACT_FIELDS, said_by(fact)))  # noqa: B905  # `said_by` returns one value per field
     for name in _TIMES:
-        if (time := said[name]) is not None:
-            said[name] = str(time)
-    said["tags"], said["meta"] = tags_text(said["tags"]), meta_text(said["meta"])
-    return said
+        if (time := values[name]) is not None:
+            values[name] = str(time)
+    values["tags"], values["meta"] = encode_tags(values["tags"]), meta_text(values["meta"])
+    return values
 
 
-def _check_depth(found: object, left: int) -> None:
-    if left == 0:
-        raise Invalid(f"meta is nested more than {limits.META_DEPTH_MAX} deep", "flatten it")
-    inner = found.values() if isinstance(found, dict) else found if isinstance(found, list | tuple) else ()
+def _check_depth(value: object, depth_left: int) -> None:
+    if depth_left == 0:
+        raise Invalid(f"meta is nested more than {limits.META_DEPTH_MAX} levels deep", "flatten it")
+    inner = value.values() if isinstance(value, dict) else value if isinstance(value, list | tuple) else ()
     for part in inner:
-        _check_depth(part, left - 1)
+        _check_depth(part, depth_left - 1)

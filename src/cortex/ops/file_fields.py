@@ -1,7 +1,7 @@
-"""Which fields of a request name files, and what an operation does with those.
+"""The request fields that name files, and how an operation uses each file.
 
-A path means a place on the machine of whoever calls. Where the operation runs on another one, files travel: what is
-read goes with the request, what is made comes back with the answer, and private keys stay where they are.
+A path always refers to the caller's machine. If the operation runs on a server, input files are uploaded with the
+request and output files are returned with the response. Private keys are never sent.
 """
 
 import functools
@@ -17,7 +17,7 @@ Use = Literal["read", "made", "private"]
 
 @dataclass(frozen=True)
 class FileField:
-    """A field that names a file, or several."""
+    """A field that names one or more files."""
 
     name: str
     use: Use
@@ -25,28 +25,28 @@ class FileField:
 
 @functools.cache
 def file_fields(request: type[Request[Any]]) -> tuple[FileField, ...]:
-    """The fields of a request that name files."""
+    """Return the fields of a request type that name files."""
     described = inspect.type_info(request)
     assert isinstance(described, inspect.StructType)
-    found = ((field.encode_name, _use(field.type)) for field in described.fields)
-    return tuple(FileField(name, use) for name, use in found if use is not None)
+    uses = ((field.encode_name, _find_use(field.type)) for field in described.fields)
+    return tuple(FileField(name, use) for name, use in uses if use is not None)
 
 
-def paths_in(given: object) -> list[str]:
-    """The paths that a field holds."""
-    if isinstance(given, str):
-        return [given]
-    return [path for path in given if isinstance(path, str)] if isinstance(given, list | tuple) else []
+def paths_in(value: object) -> list[str]:
+    """Return the paths in a field's value."""
+    if isinstance(value, str):
+        return [value]
+    return [path for path in value if isinstance(path, str)] if isinstance(value, list | tuple) else []
 
 
-def _use(kind: inspect.Type) -> Use | None:
+def _find_use(kind: inspect.Type) -> Use | None:
     match kind:
         case inspect.Metadata(type=inner, extra=extra):
             use: Use | None = (extra or {}).get("file")
-            return use or _use(inner)
+            return use or _find_use(inner)
         case inspect.UnionType(types=types):
-            return next(filter(None, map(_use, types)), None)
+            return next(filter(None, map(_find_use, types)), None)
         case inspect.ListType(item_type=item):
-            return _use(item)
+            return _find_use(item)
         case _:
             return None

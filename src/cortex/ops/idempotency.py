@@ -1,6 +1,7 @@
-"""Requests that a client may send again, not knowing what came of the first: made once, answered the same each time.
+"""Idempotent requests, which run once and return the same response however often a client retries them.
 
-The claim to a name is written in the transaction of the request's first change: there is never one without the other.
+The claim on an Idempotency-Key is written in the same transaction as the request's first change, so neither exists
+without the other.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ from cortex.ops.operation import Operation, Order, Request
 from cortex.ops.votes.keyed_vote_ids import add_vote_ids
 from cortex.votes.apply import Applied
 
-# Requests that clients may send again: for how long and how many of them are known, and how long an answer is kept.
+# Limits on retries: how long and how many requests are remembered, and the sizes of a saved response and a key.
 REPEAT_SECONDS = 86_400
 REPEATS_MAX = 100_000
 REPEAT_ANSWER_BYTES_MAX = 64 << 10
@@ -38,13 +39,18 @@ REPEAT_KEY_CHARS_MAX = 255
 
 R = TypeVar("R")
 
-# In place of an answer that is not to be kept, or may quote a fact that was forgotten; null is one still to come.
-_UNKEPT = b""
+# Stored instead of a response that must not be saved or may quote a forgotten fact. NULL means that the response is
+# still pending.
+_NOT_SAVED = b""
 
 
 @dataclass(frozen=True)
 class RequestKey:
-    """A request by who sent it, where and under which name; and what tells it from others."""
+    """A claim on an Idempotency-Key.
+
+    The API key, route and hashed key (`name`) identify it. `request` is a digest of the arguments, and `attempt` is
+    random for each try.
+    """
 
     api_key: str
     route: str
@@ -59,75 +65,86 @@ class RequestKey:
 
     @property
     def id_seed(self) -> str:
-        """What every member of a cluster makes the ids of this request's facts and votes from."""
+        """The seed from which every cluster member derives the ids of this request's facts and votes."""
         return f"{self.api_key} {self.route} {self.name.hex()}"
 
 
-class _Made(Exception):
-    """The change was made by another attempt."""
+class _AlreadyApplied(Exception):
+    """Another attempt has already applied the change."""
 
 
 class IdempotentRequests:
-    """Runs requests that have a name. To be used on one event loop."""
+    """A runner for requests that have an Idempotency-Key. Use it on a single event loop."""
 
     def __init__(self) -> None:
         self._running: dict[tuple[str, str, bytes], asyncio.Event] = {}
 
     async def call(self, ctx: Context, operation: Operation, request: Request[Any], route: str, name: str) -> Struct:
-        """The answer to `request`, which is made unless it was made before.
+        """Run `request`, or return its saved response if it has run before.
 
-        Raises KeyReused where the name stands for another request, Conflict where the answer is not kept.
+        Raises KeyReused if the key belongs to another request, and Conflict if the response was not saved.
         """
         permit(ctx.caller.grant, operation)
         if not 1 <= len(name) <= REPEAT_KEY_CHARS_MAX:
-            raise Invalid(f"the Idempotency-Key has {len(name)} characters", f"give 1 to {REPEAT_KEY_CHARS_MAX}")
-        claim = _claim(ctx, request, route, name)
+            raise Invalid(
+                f"the Idempotency-Key has {len(name)} characters", f"use 1 to {REPEAT_KEY_CHARS_MAX} characters"
+            )
+        claim = _build_claim(ctx, request, route, name)
         while (running := self._running.get(claim.place)) is not None:
             await running.wait()
         self._running[claim.place] = finished = asyncio.Event()
         try:
-            known = await ctx.database.read(lambda tx: _known(tx, claim))
-            return known.answer(operation) if known is not None else await self._made(ctx, operation, request, claim)
+            known = await ctx.database.read(lambda tx: _find_earlier(tx, claim))
+            return (
+                known.answer(operation) if known is not None else await self._run_once(ctx, operation, request, claim)
+            )
         finally:
             del self._running[claim.place]
             finished.set()
 
-    async def _made(self, ctx: Context, operation: Operation, request: Request[Any], claim: RequestKey) -> Struct:
+    async def _run_once(self, ctx: Context, operation: Operation, request: Request[Any], claim: RequestKey) -> Struct:
         if ctx.cluster is not None:
-            request = await add_vote_ids(ctx.database, request, claim.id_seed, _oldest(claim))
-        kept = not operation.secret
+            request = await add_vote_ids(ctx.database, request, claim.id_seed, _compute_cutoff(claim))
+        may_save = not operation.secret
         recorded: object = None
 
-        def claimed(tx: Tx, result: object) -> None:
+        def record_claim(tx: Tx, result: object) -> None:
             nonlocal recorded
-            # Most operations answer with what their change gives: then the answer is there as soon as the change is.
+            # Most operations return their command's result, so the response can be saved together with the change.
             only = result[0] if isinstance(result, list) and len(result) == 1 else result
-            settled = _write(tx, claim, _encoded(only) if kept and type(only) is operation.response else None)
-            recorded = only if settled else None
+            is_saved = _write_claim(
+                tx, claim, _encode_response(only) if may_save and type(only) is operation.response else None
+            )
+            recorded = only if is_saved else None
 
-        journal = _Claiming(ctx.journal, claimed, None if ctx.cluster is None else claim)
+        journal = _ClaimingJournal(ctx.journal, record_claim, None if ctx.cluster is None else claim)
         try:
             answer = await invoke(replace(ctx, journal=journal), operation, request)
-        except _Made:
-            known = await ctx.database.read(lambda tx: _known(tx, claim))
-            assert known is not None, "another attempt left its claim"
+        except _AlreadyApplied:
+            known = await ctx.database.read(lambda tx: _find_earlier(tx, claim))
+            assert known is not None, "another attempt must have written its claim"
             return known.answer(operation)
         except Exception:
-            # What was refused may be right the next time.
+            # Release the claim, because a rejected request may succeed when retried.
             with suppress(CortexError):
-                await ctx.database.write(lambda tx: _drop(tx, claim))
+                await ctx.database.write(lambda tx: _release_claim(tx, claim))
             raise
         if recorded is None:
-            await ctx.database.write(lambda tx: _finish(tx, claim, _encoded(answer) if kept else _UNKEPT))
+            await ctx.database.write(
+                lambda tx: _save_response(tx, claim, _encode_response(answer) if may_save else _NOT_SAVED)
+            )
         elif recorded != answer:
-            # A store adds the nearest facts after its commit. If this write fails, a repeat is answered without them.
+            # A store adds similar facts to its response after the commit. If saving them fails, a retry gets the
+            # response without them.
             with suppress(CortexError):
-                await ctx.database.write(lambda tx: _finish(tx, claim, _encoded(answer) if kept else _UNKEPT))
+                await ctx.database.write(
+                    lambda tx: _save_response(tx, claim, _encode_response(answer) if may_save else _NOT_SAVED)
+                )
         return answer
 
 
-class _Claiming:
-    """A journal that tells `claimed` of each change within its transaction. New facts get ids from `ids_from`."""
+class _ClaimingJournal:
+    """A journal that calls `claimed` inside the transaction of each change. New facts get ids from `ids_from`."""
 
     def __init__(self, own: Journal, claimed: Callable[[Tx, object], None], ids_from: RequestKey | None) -> None:
         self._own = own
@@ -138,13 +155,13 @@ class _Claiming:
         inner: Command[Any] = command
         if (claim := self._ids_from) is not None and isinstance(inner, FactsStored):
             inner = KeyedFactsStored(
-                actor=inner.actor, at=inner.at, store=inner, key=claim.id_seed, expired_at=_oldest(claim)
+                actor=inner.actor, at=inner.at, store=inner, key=claim.id_seed, expired_at=_compute_cutoff(claim)
             )
-        claimed = _Claimed(actor=command.actor, at=command.at, inner=inner, told=self._claimed)
+        claimed = _ClaimedCommand(actor=command.actor, at=command.at, inner=inner, on_result=self._claimed)
         return cast("R", await self._own.commit(claimed))
 
     async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
-        def decided(tx: Tx) -> Proposal[R]:
+        def decide_and_claim(tx: Tx) -> Proposal[R]:
             proposal = decide(tx)
 
             def answer(tx: Tx, applied: list[Applied]) -> R:
@@ -154,7 +171,7 @@ class _Claiming:
 
             return replace(proposal, answer=answer)
 
-        return await self._own.commit_events(decided)
+        return await self._own.commit_events(decide_and_claim)
 
     async def catch_up(self, seconds: float | None = None) -> None:
         await self._own.catch_up(seconds)
@@ -163,82 +180,84 @@ class _Claiming:
         return await self._own.await_members()
 
 
-class _Claimed(Command[Any], frozen=True, kw_only=True):
-    """A command, and who is told of what it gave."""
+class _ClaimedCommand(Command[Any], frozen=True, kw_only=True):
+    """A command that runs `inner` and passes its result to the callback `on_result`."""
 
     order: ClassVar[Order] = "local"
 
     inner: Command[Any]
-    told: Callable[[Tx, object], None]
+    on_result: Callable[[Tx, object], None]
 
     def apply(self, tx: Tx, log: LogAppender) -> Any:
         result = self.inner.apply(tx, log)
-        self.told(tx, result)
+        self.on_result(tx, result)
         return result
 
 
 @dataclass(frozen=True)
-class _Known:
-    """A request that was made, and the answer that is kept of it."""
+class _EarlierRequest:
+    """A request that has already run, with its saved response."""
 
-    kept: bytes | None
+    saved: bytes | None
 
     def answer(self, operation: Operation) -> Struct:
-        if not self.kept:
+        if not self.saved:
             raise Conflict(
-                "this request was made before, and its answer is not kept", "look at what came of it, or use a new key"
+                "this request has already been processed, and its response was not saved",
+                "check its outcome, or use a new Idempotency-Key",
             )
-        return msgspec.json.decode(self.kept, type=operation.response)
+        return msgspec.json.decode(self.saved, type=operation.response)
 
 
-def _claim(ctx: Context, request: Request[Any], route: str, name: str) -> RequestKey:
-    asked = msgspec.json.encode(
+def _build_claim(ctx: Context, request: Request[Any], route: str, name: str) -> RequestKey:
+    encoded = msgspec.json.encode(
         (ctx.caller.actor, ctx.caller.project, request), enc_hook=encode_as_typed, order="deterministic"
     )
     return RequestKey(
         api_key=ctx.caller.grant.key or "",
         route=route,
         name=hashlib.sha256(name.encode()).digest(),
-        # With the name as the key, which is kept nowhere: a bare digest would confirm a guess at what was forgotten.
-        request=hmac.digest(name.encode(), asked, "sha256"),
+        # Use an HMAC with the Idempotency-Key, which is never stored. A plain digest could confirm a guess at a
+        # forgotten text.
+        request=hmac.digest(name.encode(), encoded, "sha256"),
         attempt=os.urandom(16),
         at=ctx.now(),
     )
 
 
-def _encoded(answer: object) -> bytes:
+def _encode_response(answer: object) -> bytes:
     body = msgspec.json.encode(answer)
-    return body if len(body) <= REPEAT_ANSWER_BYTES_MAX else _UNKEPT
+    return body if len(body) <= REPEAT_ANSWER_BYTES_MAX else _NOT_SAVED
 
 
 _PLACE = "api_key = ? AND route = ? AND name = ?"
 _FIND = f"SELECT request, attempt, answer, at FROM repeat WHERE {_PLACE}"
 
 
-def _known(tx: Tx, claim: RequestKey) -> _Known | None:
-    """What is known of a request; None where it is new. Raises KeyReused where its name stands for another."""
+def _find_earlier(tx: Tx, claim: RequestKey) -> _EarlierRequest | None:
+    """Find an earlier run of this request, if any. Raises KeyReused if its key belongs to another request."""
     row: Any = tx.execute(_FIND, claim.place).fetchone()
-    if row is None or row[3] <= _oldest(claim):
+    if row is None or row[3] <= _compute_cutoff(claim):
         return None
     if row[0] != claim.request:
         raise KeyReused("this Idempotency-Key was used for another request", "use a new one for each request")
-    return _Known(row[2])
+    return _EarlierRequest(row[2])
 
 
-def _oldest(claim: RequestKey) -> str:
+def _compute_cutoff(claim: RequestKey) -> str:
     return times.canonical(times.parse(claim.at) - timedelta(seconds=REPEAT_SECONDS))
 
 
-def _write(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
-    """Put the claim beside the request's change. Returns whether the answer is there too.
+def _write_claim(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
+    """Write the claim in the transaction of the request's change. Return whether the response is saved too.
 
-    Raises _Made where another attempt put its claim there, which undoes the change.
+    Raises _AlreadyApplied, which rolls the change back, if another attempt holds the claim.
     """
     row: Any = tx.execute(_FIND, claim.place).fetchone()
     if row is not None and row[1] == claim.attempt:
         return row[2] is not None
-    if row is not None and row[3] > _oldest(claim):
-        raise _Made
+    if row is not None and row[3] > _compute_cutoff(claim):
+        raise _AlreadyApplied
     newest = _make_room(tx, claim)
     tx.execute(
         "INSERT INTO repeat (id, api_key, route, name, request, attempt, at, answer) VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
@@ -248,27 +267,27 @@ def _write(tx: Tx, claim: RequestKey, answer: bytes | None) -> bool:
 
 
 def _make_room(tx: Tx, claim: RequestKey) -> int:
-    """Let go of the oldest claims that are over, two for each new one. Returns the newest one's number."""
-    found = value(tx, "SELECT max(id) FROM repeat")
-    newest = found if isinstance(found, int) else 0
+    """Delete up to two expired claims for each new one. Return the highest claim id."""
+    max_id = value(tx, "SELECT max(id) FROM repeat")
+    newest = max_id if isinstance(max_id, int) else 0
     oldest: list[Any] = tx.execute("SELECT id, at FROM repeat ORDER BY id LIMIT 2").fetchall()
-    over = [number for number, at in oldest if at <= _oldest(claim) or number <= newest - REPEATS_MAX]
-    # One row at a time: for a statement of several SQLite makes a savepoint, at which FTS5 flushes its memory.
-    for number in over:
+    expired = [number for number, at in oldest if at <= _compute_cutoff(claim) or number <= newest - REPEATS_MAX]
+    # Delete one row at a time. A multi-row statement creates a savepoint, which makes FTS5 flush its buffers.
+    for number in expired:
         tx.execute("DELETE FROM repeat WHERE id = ?", (number,))
     tx.execute(f"DELETE FROM repeat WHERE {_PLACE}", claim.place)
     return newest
 
 
-def _finish(tx: Tx, claim: RequestKey, answer: bytes) -> None:
-    """Keep the answer of a request that was made. Of one that went past the journal there is no claim yet."""
+def _save_response(tx: Tx, claim: RequestKey, answer: bytes) -> None:
+    """Save the response of a completed request. If it bypassed the journal, this also writes its claim."""
     row: Any = tx.execute(_FIND, claim.place).fetchone()
     if row is None or row[1] != claim.attempt:
-        with suppress(_Made):
-            _write(tx, claim, answer)
-    elif row[2] is None or _UNKEPT not in {row[2], answer}:
+        with suppress(_AlreadyApplied):
+            _write_claim(tx, claim, answer)
+    elif row[2] is None or _NOT_SAVED not in {row[2], answer}:
         tx.execute(f"UPDATE repeat SET answer = ? WHERE {_PLACE}", (answer, *claim.place))
 
 
-def _drop(tx: Tx, claim: RequestKey) -> None:
+def _release_claim(tx: Tx, claim: RequestKey) -> None:
     tx.execute(f"DELETE FROM repeat WHERE {_PLACE} AND attempt = ?", (*claim.place, claim.attempt))

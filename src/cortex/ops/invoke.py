@@ -1,4 +1,4 @@
-"""The single way in: permission, then validation, then the operation. Faces only decode."""
+"""The entry point of every operation: it checks permission, validates the request, then runs the operation."""
 
 import typing
 from typing import Any
@@ -16,9 +16,9 @@ from cortex.ops.permissions import ACTING_KEY, Permissions
 
 
 async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded: bool = False) -> Struct:
-    """Run `operation`. Every request is validated here, since a Struct's constructor checks nothing.
+    """Run `operation`. Every request is validated here, because a Struct's constructor checks nothing.
 
-    One that was `decoded` just now, by this operation's type, is of the right types: only its values are looked at.
+    Pass `decoded` if the request was just decoded as this operation's type. The type checks are then skipped.
     """
     result = "internal"
     acting = ACTING_KEY.set(ctx.caller.grant.key)
@@ -44,15 +44,15 @@ async def invoke_request(ctx: Context, request: Request[Any], *, decoded: bool =
     """Run the operation that `request` belongs to."""
     operation = BY_REQUEST.get(type(request))
     if operation is None:
-        raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for those there are")
+        raise Invalid(f"{type(request).__name__} is not a request", "see cortex.requests for the available requests")
     return await invoke(ctx, operation, request, decoded=decoded)
 
 
 async def _route(ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
-    """Run on the shared file, and for its owner also on the private file if there is one."""
+    """Run an operation on the shared database and, for the owner, also on the private database if it exists."""
     if ctx.caller.grant.key is not None or not (ctx.private.exists() or getattr(request, "private", False)):
         return await _run_shared(ctx, operation, request)
-    from cortex.ops import routing  # a memory without a private file never imports it
+    from cortex.ops import routing  # imported late: needed only for private facts
 
     answer: Struct = await routing.route_locally(ctx, operation, request, _run_shared)
     return answer
@@ -64,20 +64,20 @@ async def _run_shared(ctx: Context, operation: Operation, request: Request[Any])
 
 
 def permit(grant: Permissions, operation: Operation) -> None:
-    """Raise Forbidden unless a caller with this grant may ask for the operation."""
+    """Raise Forbidden unless these permissions allow the operation."""
     if not grant.allows(operation.scope):
         raise Forbidden(
-            f"{operation.name} needs the scope {operation.scope!r}, and this key has {grant.scope!r}",
-            "ask for a key with that scope",
+            f"{operation.name} needs the scope {operation.scope!r}, but this API key has {grant.scope!r}",
+            "ask for an API key with that scope",
         )
     if grant.reach.limited and not operation.confined:
         raise Forbidden(
-            f"{operation.name} looks beyond the projects that this key reaches", "ask for a key to all projects"
+            f"{operation.name} needs access to all projects, but this API key is limited to some",
+            "ask for an API key for all projects",
         )
 
 
 def permitted(grant: Permissions, operation: Operation) -> bool:
-    """Whether a caller with this grant may ask for the operation."""
     try:
         permit(grant, operation)
     except Forbidden:
@@ -85,35 +85,35 @@ def permitted(grant: Permissions, operation: Operation) -> bool:
     return True
 
 
-def decode(operation: Operation, given: Any, *, lax: bool = False, caller: str | None = None) -> Request[Any]:
-    """Plain data as the operation's request. `lax` takes numbers and booleans that came as text.
+def decode(operation: Operation, data: Any, *, lax: bool = False, caller: str | None = None) -> Request[Any]:
+    """Decode plain data as the operation's request. With `lax`, accept numbers and booleans sent as strings.
 
-    Errors call the operation `caller`, the name that whoever asked has for it.
+    `caller` is the operation's name in the caller's interface, for use in error messages.
     """
     try:
-        request = msgspec.convert(given, operation.request, strict=not lax, dec_hook=decode_custom)
+        request = msgspec.convert(data, operation.request, strict=not lax, dec_hook=decode_custom)
     except msgspec.ValidationError as error:
-        raise validation_errors.explain(operation, given, error, caller or operation.name) from None
+        raise validation_errors.explain(operation, data, error, caller or operation.name) from None
     except UnicodeEncodeError as error:
-        raise Invalid(f"{error.object[:60]!r} holds a lone surrogate", "give valid Unicode text") from None
+        raise Invalid(f"{error.object[:60]!r} contains a lone surrogate", "use valid Unicode text") from None
     except RecursionError:
-        raise Invalid("the request is nested too deeply", f"give at most {limits.META_DEPTH_MAX} levels") from None
+        raise Invalid("the request is nested too deeply", f"use at most {limits.META_DEPTH_MAX} levels") from None
     return typing.cast("Request[Any]", request)
 
 
 def validate(operation: Operation, request: Struct, *, decoded: bool = False) -> Request[Any]:
-    """The request in canonical form, which decoding gives it. Raises Invalid or TooLarge with the field."""
-    wanted = operation.request.__name__
+    """Validate a request and return it in canonical form. Raises Invalid or TooLarge, naming the field."""
+    expected = operation.request.__name__
     if not isinstance(request, operation.request):
-        raise Invalid(f"the request is a {type(request).__name__}", f"{operation.name} takes a {wanted}")
-    checked = request if decoded else decode(operation, _plain(request))
+        raise Invalid(f"wrong request type {type(request).__name__}", f"{operation.name} takes a {expected}")
+    checked = request if decoded else decode(operation, _to_plain_data(request))
     checked.check()
     return checked
 
 
-def _plain(request: Struct) -> Any:
+def _to_plain_data(request: Struct) -> Any:
     try:
         return msgspec.to_builtins(request, enc_hook=encode_custom, builtin_types=())
     except (TypeError, ValueError, RecursionError) as error:
-        found = f"the {type(request).__name__} holds what is not plain data ({error})"
-        raise Invalid(found, "give text, numbers, booleans, lists and objects") from None
+        message = f"the {type(request).__name__} contains a value of an unsupported type ({error})"
+        raise Invalid(message, "use only text, numbers, booleans, lists and objects") from None

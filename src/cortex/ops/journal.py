@@ -1,4 +1,4 @@
-"""Changes as data: a command says what was decided, `apply` does it the same way on every machine and on replay."""
+"""The journal, which commits commands: changes as plain data that apply identically on every machine and replay."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -33,7 +33,7 @@ ORDER_SECONDS = 5.0
 
 R = TypeVar("R")
 
-# Who orders a file's votes: the file itself, nobody until its cluster has formed, or etcd.
+# What orders a database's votes: the database itself, nothing until its cluster has formed, or etcd.
 Ordering = Literal["local", "forming", "cluster"]
 
 _ORDERING = """
@@ -45,22 +45,24 @@ FROM member"""
 
 
 class NeedsClusterOrder(Unavailable):
-    """The file belongs to a member of a cluster, so this change cannot be ordered in the file alone."""
+    """The database belongs to a cluster member, so this change must be ordered by the cluster."""
 
-    def __init__(self, message: str = "this file belongs to a member of a cluster") -> None:
-        super().__init__(message, "ask a member with `cortex --url URL …`")
+    def __init__(
+        self, message: str = "cannot make this change locally: the database belongs to a cluster member"
+    ) -> None:
+        super().__init__(message, "send it to a running member with `cortex --url URL …`")
 
 
 class OutcomeUnknown(Unavailable):
     """The command was sent to the cluster and may still take effect."""
 
     def __init__(self, cause: str) -> None:
-        super().__init__(cause, "outcome unknown: look whether the change was made before trying again", 500)
+        super().__init__(cause, "outcome unknown: check whether the change was made before you try again", 500)
         self.cause = cause
 
 
 class Command(Struct, Generic[R], frozen=True, kw_only=True):
-    """A decided change. `actor` and `at` (the wall clock when it was decided) are part of every one."""
+    """A fully specified change. Every command has an `actor` and `at`, the time when it was created."""
 
     order: ClassVar[Order]
 
@@ -68,15 +70,15 @@ class Command(Struct, Generic[R], frozen=True, kw_only=True):
     at: str
 
     def apply(self, tx: Tx, log: chain.LogAppender) -> R:
-        """Make the change in `tx` and put its entries in `log`. Reads no clock and no settings."""
+        """Apply the change in `tx` and append its entries to `log`. Must not read the clock or the settings."""
         raise TypeError(f"{type(self).__name__} has no apply")
 
 
 class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
-    """Signed events for the votes log: all are applied, or none. `at` is the wall clock of the node that proposes them.
+    """Signed events for the votes log, applied atomically. `at` is the time on the node that proposes them.
 
-    An id in `loose` that is there already counts as the same where it means the same: the server signed it, so that a
-    second attempt has another time and salt.
+    `loose` lists the ids of events that the server signed. A retry of such an event has a different time and salt, so
+    it counts as a duplicate if its meaning is the same.
     """
 
     at: str
@@ -84,9 +86,9 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
     loose: tuple[str, ...] = ()
 
     def apply(self, tx: Tx, log: Log | None) -> tuple[Log, list[Applied]]:
-        """Append the events to the log, whose state this is (None: there is none yet); return the state after them.
+        """Append the events to the votes log and return its new state. `log` is None if no log exists yet.
 
-        Reads and writes consensus tables only.
+        Reads and writes only the consensus tables.
         """
         events = self.events
         done: list[Applied] = []
@@ -102,33 +104,34 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
 
 @dataclass(frozen=True)
 class Proposal(Generic[R]):
-    """What a node decided to propose, and what it does where that is applied: keep what is its own, read the answer."""
+    """A command to propose, and a callback that runs once it is applied to save local data and build the response."""
 
     command: EventsOrdered | KeysChanged
     answer: Callable[[Tx, list[Applied]], R]
 
 
 class ClusterOrder(Protocol):
-    """The one order of votes, agents, policies and API keys."""
+    """The single global order of votes, agents, policies and API keys."""
 
     async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
-        """Put what `decide` proposes, at this node's view, in its place in the votes log; return the answer.
+        """Commit the proposal that `decide` builds from this node's state, and return its response.
 
-        `decide` only reads, and may be run more than once. In a cluster the file may change before `answer` runs.
+        `decide` must only read, and may run more than once. In a cluster, the database may change before the proposal's
+        `answer` runs.
         """
         ...
 
     async def catch_up(self, seconds: float | None = None) -> None:
-        """Return once the file holds all that any member acknowledged. Raises Unavailable after `seconds`."""
+        """Wait until the database has everything that any member acknowledged. Raises Unavailable after `seconds`."""
         ...
 
     async def await_members(self) -> dict[str, bool]:
-        """For each member, whether it has the admin changes that this file has. Empty outside a cluster."""
+        """Report whether each member has this database's admin changes. The result is empty outside a cluster."""
         ...
 
 
 class Journal(ClusterOrder, Protocol):
-    """Where commands go: the local file, or the ordered log of a cluster."""
+    """The destination of commands: the local database, or the ordered log of a cluster."""
 
     async def commit(self, command: Command[R]) -> R:
         """Apply `command` durably and return its result."""
@@ -140,15 +143,16 @@ def read_ordering(tx: Tx) -> Ordering:
 
 
 def list_unformed_members(tx: Tx) -> dict[str, bool]:
-    """The answer of `await_members` where no other member can be asked."""
+    """Return the result of `await_members` when no other member can be asked."""
     rows = tx.execute("SELECT n.node, n.node = m.node FROM cluster_nodes AS n, member AS m WHERE m.cluster IS NOT NULL")
     return {str(node): bool(is_this_one) for node, is_this_one in rows}
 
 
 class LocalJournal:
-    """Commits to this file. A checkpoint is signed in the same transaction when enough leaves or time went by.
+    """A journal that commits to the local database.
 
-    `committed` is called after each commit. On a member's file, `open_relay` leads to the node that orders.
+    The same transaction signs a checkpoint when enough entries or time have accumulated. `committed` is called after
+    each commit. For a cluster member, `open_relay` connects to the running node, which orders the events.
     """
 
     def __init__(
@@ -168,44 +172,46 @@ class LocalJournal:
     async def commit(self, command: Command[R]) -> R:
         """Apply `command` in the writer's next transaction."""
         key_id = ACTING_KEY.get()
-        result: R = await self._database.write_in_scope(self._logging, lambda end: end.apply(command, key_id))
+        result: R = await self._database.write_in_scope(
+            self._open_ledger_writer, lambda end: end.apply(command, key_id)
+        )
         self._committed()
         return result
 
     async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
-        """Order in this file, or through its running node if it belongs to a member of a cluster."""
+        """Commit events locally, or through the running node if the database belongs to a cluster member."""
         try:
             return await self.commit_locally(decide)
         except NeedsClusterOrder:
-            return await self._relay().commit_events(decide)
+            return await self._connect_relay().commit_events(decide)
 
     async def catch_up(self, seconds: float | None = None) -> None:
-        """A single node's file is always up to date."""
+        """Catch up with the cluster. A standalone database is always up to date."""
         if await self._read_ordering() != "local":
-            await self._relay().catch_up(seconds)
+            await self._connect_relay().catch_up(seconds)
 
     async def await_members(self) -> dict[str, bool]:
-        """Ask the running node. If it does not answer, no other member counts as confirmed."""
+        """Ask the running node. If it does not respond, no other member counts as confirmed."""
         if await self._read_ordering() == "cluster":
             with suppress(Unavailable):
-                return await self._relay().await_members()
+                return await self._connect_relay().await_members()
         return await self._database.read(list_unformed_members)
 
     async def _read_ordering(self) -> Ordering:
         return self._database.try_read_now(read_ordering) or await self._database.read(read_ordering)
 
-    def _relay(self) -> ClusterOrder:
+    def _connect_relay(self) -> ClusterOrder:
         if self._open_relay is None:
             raise NeedsClusterOrder
         return self._open_relay(self._database)
 
     async def commit_locally(self, decide: Callable[[Tx], Proposal[R]]) -> R:
-        """Decide and apply in the writer's next transaction. Raises NeedsClusterOrder on a member's file."""
-        # What is derived from facts has nothing to do with votes, so `committed` is not told.
-        return await self._database.write(lambda tx: self._order(tx, decide))
+        """Decide and apply in the writer's next transaction. Raises NeedsClusterOrder for a cluster member."""
+        # Do not call `committed`: it updates data derived from facts, which votes do not affect.
+        return await self._database.write(lambda tx: self._apply_proposal(tx, decide))
 
-    def _order(self, tx: Tx, decide: Callable[[Tx], Proposal[R]]) -> R:
-        # Read inside the transaction: this process may have opened the file before it joined a cluster.
+    def _apply_proposal(self, tx: Tx, decide: Callable[[Tx], Proposal[R]]) -> R:
+        # Read inside the transaction, because the database may have joined a cluster since it was opened.
         ordering = read_ordering(tx)
         if is_removed(tx):
             raise MemberRemoved
@@ -237,21 +243,21 @@ class LocalJournal:
         return answer
 
     @contextmanager
-    def _logging(self, tx: Tx) -> Iterator["_End"]:
-        end = _End(tx, self._key, hub_state.read_limits(tx, self._settings))
+    def _open_ledger_writer(self, tx: Tx) -> Iterator["_LedgerWriter"]:
+        end = _LedgerWriter(tx, self._key, hub_state.read_limits(tx, self._settings))
         yield end
         end.keep(leaves=self._settings.checkpoint_leaves, seconds=self._settings.checkpoint_seconds)
 
 
-class _End:
-    """The end of the ledger, for the commands that follow each other in one transaction."""
+class _LedgerWriter:
+    """The writer that appends to the ledger for all commands in one transaction."""
 
     def __init__(self, tx: Tx, key: NodeKey, hub_key: hub_state.KeyLimits | None) -> None:
         self._tx = tx
         self._hub_key = hub_key
         self._key = key
         self._log: chain.LogAppender | None = None
-        # The projects that got facts, and those in which something changed.
+        # The projects with new facts, and the projects with other changes.
         self._added: set[str] = set()
         self._altered: set[str] = set()
         self._spans: list[attribution.KeySpan] = []
@@ -281,7 +287,7 @@ class _End:
         return result
 
     def keep(self, *, leaves: int, seconds: int) -> None:
-        """Write down what follows from all of them together."""
+        """Flush the entries of all commands, update the change versions, and sign a checkpoint if one is due."""
         if self._log is None:
             return
         change_versions.mark_changed(self._tx, self._altered)
@@ -289,27 +295,27 @@ class _End:
         state = self._log.flush(self._tx)
         attribution.append(self._tx, self._spans, self._key)
         if state.seen is not None:
-            from cortex.memory.replication.settle import settle_own_entries  # a single node never needs it
+            from cortex.memory.replication.settle import settle_own_entries  # only for synced databases
 
             settle_own_entries(self._tx, state.id, self._log.opened.size)
         checkpoint_signing.seal_if_due(self._tx, state, self._key, leaves=leaves, seconds=seconds)
 
 
 def check_log_is_ours(log: Log, last: CheckpointState, key: NodeKey, events: tuple[Signed, ...] = ()) -> None:
-    """Raise Unavailable where this file may not go on with the log: put back from a backup, or without the log's key.
+    """Raise Unavailable if this database was restored from a backup or lacks the votes log's signing key.
 
-    Else two copies could give one place in the log to different votes. Raises Corrupt for a log that lost entries.
+    Otherwise two copies could put different votes at the same position. Raises Corrupt if the log has lost entries.
     """
     checkpoint_signing.check_not_truncated(votes_log.LAYOUT, log.size, last.size)
     if events and isinstance(events[0].event, LogRestored):
         return
     if last.restored:
         raise Unavailable(
-            "this file has left a cluster or was put back from a backup, which its votes log has to record first",
+            "this database has left a cluster or was restored from a backup, and its votes log must record that first",
             "`cortex vote-ledger init` records it, with the admin key",
         )
     if key.vkey(log.origin) != log.vkey:
         raise Unavailable(
-            f"the key {key.path} is not the one that signs this votes log",
-            "put the right key back, or let `cortex vote-ledger init` go on with this one by the admin key",
+            f"{key.path} is not the signing key of this votes log",
+            "restore the right key, or switch to this one with `cortex vote-ledger init`, which needs the admin key",
         )

@@ -1,4 +1,4 @@
-"""Every operation but those of code memory, in the order of the help and of the lists of tools and routes."""
+"""All operations except those of code memory, in the order used for help, tools and routes."""
 
 from cortex.ops.activity import operations as activity
 from cortex.ops.agents import operations as agents

@@ -1,8 +1,8 @@
-"""What an operation is, and the decorator that declares one.
+"""The definition of an operation, and the decorator that declares one.
 
-A request is a frozen Struct that names its response (`class ShowFact(Request[FactView])`), so `call` is typed. The
-faces are generated from the declaration: `cli` gives the command lines, `mcp` the tool, `method` the friendly Python
-method, `http` the routes. Field descriptions are written once, with `Annotated[..., Meta(description=...)]`.
+A request is a frozen Struct that names its response (`class ShowFact(Request[FactView])`), so `call` is typed. All
+interfaces are generated from the declaration: commands from `cli`, the tool from `mcp`, the Python method from
+`method`, and routes from `http`. Each field is described once, with `Annotated[..., Meta(description=...)]`.
 """
 
 import inspect
@@ -38,37 +38,37 @@ Effect = Literal["read", "write"]
 
 
 def schema_custom(kind: type) -> dict[str, Any]:
-    """What a JSON schema says of the types of requests that are ours."""
+    """Return the JSON schema of a custom field type."""
     if issubclass(kind, Instant):
-        # Not the format date-time: a client that validates would refuse "2026-11-12" and "7d".
+        # Avoid the format date-time, because a validating client would reject "2026-11-12" and "7d".
         return {"type": "string", "examples": ["2026-11-12", "7d", "2026-11-12T09:00:00Z"]}
     raise NotImplementedError(f"{kind} has no schema")
 
 
 def json_pattern(pattern: str) -> str:
-    """A pattern as JSON Schema has it, which is ECMAScript's: the ends of a text are written in another way there."""
+    """Convert a Python regular expression to JSON Schema's ECMAScript dialect, which has other string anchors."""
     return pattern.replace(r"\A", "^").replace(r"\Z", "$")
 
 
 @dataclass(frozen=True)
 class Cli:
-    """A command line: `usage` is its words and its positional fields, `[OPTIONAL]` ones in brackets.
+    """A command. `usage` has its name and positional fields, with `[OPTIONAL]` ones in brackets.
 
-    `rename` gives fields another option name, and `stdin` names the field that `-` reads from standard input. Values of
-    positional fields may begin with a dash; `also` names those that may be an option too.
+    `rename` maps fields to other option names. `stdin` names the field that reads standard input when its value is `-`.
+    `also` lists the positional fields that can be passed as options too. Positional values may begin with a dash.
     """
 
     usage: str
     rename: Mapping[str, str] = field(default_factory=dict)
     stdin: str | None = None
     also: tuple[str, ...] = ()
-    # With this, standard input is taken byte for byte: as base64, which the field of this name is set to.
+    # If set, standard input is read as raw bytes and encoded as base64, and the field of this name is set to "base64".
     stdin_encoding: str | None = None
 
 
 @dataclass(frozen=True)
 class Tool:
-    """An MCP tool. `preset` is the smallest preset that has it; `hidden` fields are not for models to give."""
+    """An MCP tool. `preset` is the smallest preset that includes it. Models cannot set the `hidden` fields."""
 
     preset: Literal["memory", "trust", "code", "all"]
     title: str
@@ -79,7 +79,7 @@ class Tool:
 
 @dataclass(frozen=True)
 class Output:
-    """How a response is shown, for an operation that the faces do not import. Each function takes the response."""
+    """Formatters for the response of an operation that the interfaces do not import. Each one takes the response."""
 
     # Lines for the terminal and for models.
     text: Callable[[Any], Iterable[str]]
@@ -87,15 +87,15 @@ class Output:
     notes: Callable[[Any], Iterable[str]] = lambda _response: ()
     # The value that --json prints.
     json: Callable[[Any], object] = lambda response: response
-    # The part of it that a test of size accepts, for a response that MCP's general way of cutting would make untrue.
+    # Shortens the response until it passes a size test. Needed if MCP's generic truncation would make it misleading.
     shorten: Callable[[Any, Callable[[Any], bool]], Any] = lambda response, _fits: response
-    # The exact bytes that go to a pipe or file in place of `text`.
+    # The exact bytes to write to a pipe or file instead of `text`.
     raw: Callable[[Any], bytes] | None = None
 
 
 @dataclass(frozen=True)
 class Operation:
-    """One thing that Cortex can do."""
+    """The declaration of one operation, from which every interface is generated."""
 
     name: str
     request: type["Request[Any]"]
@@ -104,42 +104,42 @@ class Operation:
     effect: Effect
     order: Order
     method: str
-    # What the method takes without its name, in order. None: the places of the first command.
+    # The Python method's positional parameters. None means the positional fields of the first command.
     positional: tuple[str, ...] | None
-    # The field of the response that the method returns alone; None: the whole response.
+    # The response field that the Python method returns. None means the complete response.
     returns: str | None
     cli: tuple[Cli, ...]
     mcp: Tool | None
-    # Whether it changes or removes what cannot be had back.
+    # True if it changes or removes data irreversibly.
     destructive: bool
     file: FileUse
-    # `METHOD /path/{field}`, the first being the one that clients of ours use. Parts in braces are fields.
+    # Routes as `METHOD /path/{field}`, with request fields in braces. Cortex's own clients use the first.
     http: tuple[str, ...]
-    # What a caller must be granted.
+    # The scope that a caller needs.
     scope: Scope
-    # Whether it keeps to the projects that a caller may see. What does not is refused to callers limited to some.
+    # True if it enforces project access. Other operations are refused to callers limited to some projects.
     confined: bool
-    # Whether it takes much memory or much of the processor, and can wait: it is refused while memory is short.
+    # True if it needs much memory or CPU and can wait. It is refused while memory is low.
     heavy: bool
-    # Whether it lets the file grow: a node refuses it while its disk is nearly full. What forgets, retracts or revokes
-    # never is, whatever it writes.
+    # True if it grows the database, so that a server refuses it when the disk is nearly full. Operations that forget,
+    # retract or revoke never set this, even though they write.
     growing: bool
-    # Whether it takes longer the more the file holds: a node's deadline does not end it, and whoever asked waits.
+    # True if its run time grows with the database. A server's request deadline does not apply to it.
     slow: bool
-    # Whether its answer holds a secret, which is shown once: it is not kept for a client that sends the request again.
+    # True if its response contains a secret that is shown only once. Such a response is not saved for retries.
     secret: bool
-    # A request that the documents of REST show, as plain data.
+    # An example request for the REST documentation, as plain data.
     example: Mapping[str, Any] | None
     output: Output | None = None
 
     @property
     def about(self) -> str:
-        """What it does, from its docstring: the first line is a summary."""
+        """The description from the function's docstring. Its first line is the summary."""
         return inspect.getdoc(self.run) or ""
 
     @property
     def tool_name(self) -> str:
-        """`cortex_` and the method's name: what hosts of models accept."""
+        """The MCP tool name: `cortex_` plus the method name, since many clients reject dots."""
         return f"cortex_{self.method}"
 
 
@@ -164,10 +164,10 @@ def operation(
     example: Mapping[str, Any] | None = None,
     output: Output | None = None,
 ) -> Callable[[Callable[[Context, Q], Awaitable[R]]], Operation]:
-    """Declare an operation. Request and response are read from the function's annotations.
+    """Declare an operation. The request and response types come from the function's annotations.
 
-    Unless `file` says otherwise, what writes makes the file and what reads needs it; unless `scope` does, callers need
-    the scope that is named like the effect. What follows from the other properties stands at the fields of `Operation`.
+    By default, a write creates the database and a read requires it (`file`), and the required scope equals the effect
+    (`scope`). The fields of `Operation` document the other options.
     """
 
     def declare(run: Callable[[Context, Q], Awaitable[R]]) -> Operation:

@@ -1,4 +1,4 @@
-"""What a caller is granted: scopes, the projects in its reach, and for how many requests a minute."""
+"""The permissions of a caller: its scope, its project access and the agent that it may act as."""
 
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -9,16 +9,16 @@ from cortex.memory.project_access import EVERYWHERE, ProjectAccess
 
 Scope = Literal["read", "write", "admin"]
 
-# Each includes those before it.
+# Each scope includes those before it.
 SCOPES: tuple[Scope, ...] = ("read", "write", "admin")
 
 
 @dataclass(frozen=True)
 class Permissions:
-    """The highest scope, the projects that may be seen, and the agent that the caller is, where a key says so.
+    """A caller's highest scope, its project access, and the agent that its API key is bound to, if any.
 
-    `key` is the id of the API key it comes from; None for who owns the file. A caller with an `agent` cannot act as
-    another; one without can be none of the `taken`, the agents that other keys stand for, in small letters.
+    `key` is the id of the API key, or None for the database's owner. A caller with an `agent` cannot act as any other.
+    A caller without one cannot act as the agents in `taken` (lowercase), which are bound to other API keys.
     """
 
     scope: Scope = "admin"
@@ -30,36 +30,38 @@ class Permissions:
     expires_at: str | None = None
 
     def allows(self, scope: Scope) -> bool:
-        """Whether what needs `scope` may be done."""
+        """Check whether the caller has `scope` or a higher one."""
         return SCOPES.index(scope) <= SCOPES.index(self.scope)
 
     def check_project(self, name: str) -> None:
-        """Raise Forbidden for a project out of reach, in the same words whether or not there is one."""
+        """Raise Forbidden if the caller may not access a project. The error does not reveal whether it exists."""
         if not self.reach.includes(name):
-            raise Forbidden(f"this key does not reach the project {name!r}", self.reached)
+            raise Forbidden(f"this API key has no access to the project {name!r}", self.reached)
 
     def check_agent(self, name: str, *, signed: bool = False) -> None:
-        """Raise Forbidden where a caller would act as an agent that it is not.
+        """Raise Forbidden if the caller may not act as this agent.
 
-        What an agent `signed` itself, others may hand in, but for those who are one agent alone.
+        A caller may submit an event that another agent `signed`, unless its API key is bound to one agent.
         """
         if name.lower() in self.taken and not signed:
-            raise Forbidden(f"agent {name} has API keys of its own, and this is none of them", "give another name")
+            raise Forbidden(f"cannot act as agent {name}: that name is bound to another API key", "use another name")
         if self.agent is not None and name != self.agent:
-            raise Forbidden(f"this key acts as {self.agent!r}, and not as {name[:60]!r}", "leave the agent out")
+            raise Forbidden(
+                f"cannot act as {name[:60]!r}: this API key is bound to the agent {self.agent!r}", "leave the agent out"
+            )
 
     @property
     def reaches_machine(self) -> bool:
-        """Whether it may name folders of this machine, which can hold the code of any project."""
+        """Whether the caller may name folders on this machine, which can contain the code of any project."""
         return self.allows("admin") and not self.reach.limited
 
     @property
     def reached(self) -> str:
-        """The projects in reach, as a hint."""
-        return f"it reaches {', '.join(self.reach.patterns or ('all',))}"
+        """A hint that lists the projects that the caller may access."""
+        return f"the key has access to {', '.join(self.reach.patterns or ('all',))}"
 
 
-# What whoever can open the file may do: the file's mode is the lock.
+# The permissions of anyone who can open the database directly. Its file mode is the only protection.
 EVERYTHING = Permissions()
 
 # The id of the API key whose operation is running. `invoke` sets it and the journal records it, so that no operation

@@ -1,4 +1,4 @@
-"""What facts may not hold: secrets, and personal data where a setting refuses it. Looked for before they are stored."""
+"""Checks that keep secrets, and optionally personal data, out of stored facts."""
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator
@@ -21,89 +21,90 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 
-AllowSecret = Annotated[bool, Meta(description="Store it though it holds what looks like a secret.")]
+AllowSecret = Annotated[bool, Meta(description="Store it even if it appears to contain a secret.")]
 
-# What is said to people and programs alone: whether a secret may stay is not for a model to decide.
+# This part of a hint is hidden from models, because they must not decide whether a secret may be stored.
+# The MCP server matches this exact text, also in errors from servers of other versions.
 TO_ALLOW = "; if it is none, or may stay, `allow_secret` (`--allow-secret`) stores it as it is"
 
-_INSTEAD = f"leave it out and say where it is kept instead{TO_ALLOW}"
+_SECRET_HINT = f"leave the secret out and say where it is stored instead{TO_ALLOW}"
 
 _TEXTS = ("content", "meta", "source", "key", "thread", "tags", "type")
 _get_texts = attrgetter(*_TEXTS)
-# The tags and the type of most facts.
+# The default tags and type, which need no scan.
 _DEFAULT_TEXTS = ("[]", "knowledge")
-_SECRET_CHARS_MIN = 7  # `密码` and five digits: in a shorter text none could be known
+_SECRET_CHARS_MIN = 7  # the shortest detectable secret: `密码` and five digits
 
 
-def texts(of: "RevisionContent | Fact | Item") -> Iterator[tuple[str, str]]:
-    """What is looked through of a fact, by name: lists and objects as JSON."""
+def texts(fact: "RevisionContent | Fact | Item") -> Iterator[tuple[str, str]]:
+    """Yield the name and text of each field to scan. Lists and objects are encoded as JSON."""
     for name in _TEXTS:
-        given = getattr(of, name)
-        if given is not None:
-            yield name, given if isinstance(given, str) else json.encode(given).decode()
+        value = getattr(fact, name)
+        if value is not None:
+            yield name, value if isinstance(value, str) else json.encode(value).decode()
 
 
 def check_secrets(
-    ctx: Context, new: RevisionContent, *, allow_secret: bool, given: Collection[str] = _TEXTS
+    ctx: Context, new: RevisionContent, *, allow_secret: bool, names: Collection[str] = _TEXTS
 ) -> RevisionContent:
-    """The fact, with what it has of personal data in the texts that were `given`, by kind and place.
+    """Scan the fields listed in `names`, and return the fact annotated with the personal data found.
 
-    Raises Sensitive for a secret unless it is allowed, also in the names of the project and of who stores it; and for
-    personal data where `store.personal` refuses it.
+    Raises Sensitive for a secret, also in the project or agent name, unless `allow_secret` is set. Raises it for
+    personal data too if `store.personal` is "refuse".
     """
-    told: list[str] = []
+    findings: list[str] = []
     for name, text in zip(_TEXTS, _get_texts(new), strict=True):
-        if text is None or text in _DEFAULT_TEXTS or name not in given:
+        if text is None or text in _DEFAULT_TEXTS or name not in names:
             continue
         if not allow_secret:
-            refuse_secret(name, text, _INSTEAD)
-        if found := personal.find(text):
-            told += [f"{name}: {_named(text, one)}" for one in found]
+            refuse_secret(name, text, _SECRET_HINT)
+        if matches := personal.find(text):
+            findings += [f"{name}: {_describe_match(text, one)}" for one in matches]
     if not allow_secret:
         _check_name("project's name", new.project)
         _check_name("agent's name", ctx.caller.actor)
-    if told and ctx.settings.store_personal == "refuse":
+    if findings and ctx.settings.store_personal == "refuse":
         raise Sensitive(
-            f"it holds personal data: {told[0]}{_more(len(told))}", "leave it out: `store.personal` refuses such facts"
+            f"the fact contains personal data: {findings[0]}{_format_more(len(findings))}",
+            "leave it out: `store.personal` refuses such facts",
         )
-    return structs.replace(new, personal=tuple(told)) if told else new
+    return structs.replace(new, personal=tuple(findings)) if findings else new
 
 
 def check_reason(reason: str | None, *, allow_secret: bool) -> None:
-    """Raise Sensitive where the reason of a vote holds a secret, unless it is allowed."""
+    """Raise Sensitive if a vote's reason contains a secret, unless that is allowed."""
     if reason is not None and not allow_secret:
-        refuse_secret("reason", reason, _INSTEAD)
+        refuse_secret("reason", reason, _SECRET_HINT)
 
 
 def check_agent(name: str) -> None:
-    """Raise Sensitive where the name of a new agent holds a secret: it would stand in the votes log for ever."""
-    refuse_secret("agent's name", name, "take another name")
+    """Raise Sensitive if a new agent's name contains a secret, which would stay in the votes log forever."""
+    refuse_secret("agent's name", name, "choose another name")
 
 
 def holds_secret(text: str) -> bool:
-    """Whether there is a secret in a text."""
-    return bool(_secrets(text))
+    return bool(_find_secrets(text))
 
 
-def _secrets(text: str) -> tuple[Match, ...]:
+def _find_secrets(text: str) -> tuple[Match, ...]:
     return credentials.find(text) if len(text) >= _SECRET_CHARS_MIN else ()
 
 
 @lru_cache(limits.CLEAN_NAMES_MAX)
 def _check_name(name: str, text: str) -> None:
-    """As `refuse_secret`, for the same few that come with every fact: those without one are remembered."""
-    refuse_secret(name, text, _INSTEAD)
+    """Call `refuse_secret` with a cache, because the same few names come with every fact."""
+    refuse_secret(name, text, _SECRET_HINT)
 
 
 def refuse_secret(name: str, text: str, hint: str) -> None:
-    """Raise Sensitive where a text holds a secret, which is never repeated."""
-    if secrets := _secrets(text):
-        found = f"{_named(text, secrets[0])}{_more(len(secrets))}"
-        raise Sensitive(f"the {name} holds what looks like a secret: {found}", hint)
+    """Raise Sensitive if a text contains a secret. The error never quotes the secret."""
+    if secrets := _find_secrets(text):
+        location = f"{_describe_match(text, secrets[0])}{_format_more(len(secrets))}"
+        raise Sensitive(f"the {name} appears to contain a secret: {location}", hint)
 
 
 async def in_thread_if_long(request: Struct, decide: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """What `decide` gives, which looks through a request: in a thread where that is long, so that nobody waits."""
+    """Call `decide`, which scans a request. Use a thread if the request is long, so the event loop is not blocked."""
     if _is_long(request):
         return await asyncio.to_thread(decide, *args, **kwargs)
     return decide(*args, **kwargs)
@@ -113,12 +114,12 @@ def _is_long(request: Struct) -> bool:
     try:
         return len(json.encode(request, enc_hook=str)) > limits.SCREENED_AT_ONCE_BYTES
     except UnicodeEncodeError:
-        return True  # `decide` refuses it, after who knows how much
+        return True  # The size is unknown. `decide` will reject the request.
 
 
-def _named(text: str, found: Match) -> str:
-    return f"{found.kind} at {describe_place(text, found)}"
+def _describe_match(text: str, match: Match) -> str:
+    return f"{match.kind} at {describe_place(text, match)}"
 
 
-def _more(count: int) -> str:
+def _format_more(count: int) -> str:
     return f", and {count - 1} more" if count > 1 else ""

@@ -1,4 +1,4 @@
-"""Which file each operation works on. Only the owner is routed: an API key never reaches the private file."""
+"""Routing of operations to the shared or the private database. Requests with an API key are never routed."""
 
 import asyncio
 import importlib
@@ -23,8 +23,8 @@ Route = Callable[[BothFiles, Any], Awaitable[Any]]
 async def route_locally(
     ctx: Context, operation: Operation, request: Any, run: Callable[[Context, Operation, Any], Awaitable[Any]]
 ) -> Any:
-    """Route a request between the private file and the shared file of `ctx`, which `run` works on."""
-    # A local backup must also work when the private file cannot be opened.
+    """Route a request between the private database and the shared database of `ctx`, on which `run` operates."""
+    # A local backup must work even if the private database cannot be opened.
     if ROUTES.get(operation.name) in (None, _back_up):
         return await run(ctx, operation, request)
     private = await ctx.private.open(ctx)
@@ -35,7 +35,10 @@ async def route_locally(
 async def route_request(
     private: Context, shared: Run, request: Any, *, is_remote: bool = False, local: Context | None = None
 ) -> Any:
-    """Run a validated request on the private file, by `shared`, or both. `local` is the shared file's context."""
+    """Run a validated request on the private database, through `shared`, or both.
+
+    `local` is the context of the shared database, unless that is on a server.
+    """
     name = BY_REQUEST[type(request)].name
     route = ROUTES.get(name)
     if route is None:
@@ -51,36 +54,36 @@ async def route_request(
 
 
 async def _read_keeps_user(private: Context) -> bool:
-    """Without a trip to a reader's thread if possible: most memories have a private file, and every request asks."""
+    """Read `keeps_user` without a thread switch if possible, because nearly every request needs it."""
     keeps = private.database.try_read_now(private_facts.keeps_user)
     return await private.database.read(private_facts.keeps_user) if keeps is None else keeps
 
 
-def _name_fact(request: Any) -> str | None:
+def _get_fact_id(request: Any) -> str | None:
     return getattr(request, "id", None) or getattr(request, "fact", None)
 
 
-async def _by_id(both: BothFiles, request: Any) -> Any:
-    name = _name_fact(request)
+async def _route_by_id(both: BothFiles, request: Any) -> Any:
+    name = _get_fact_id(request)
     return await (both.private if name and await both.resolve_private(name) else both.shared)(request)
 
 
-async def _by_project(both: BothFiles, request: Any) -> Any:
+async def _route_by_project(both: BothFiles, request: Any) -> Any:
     return await (both.private if both.is_only_private(request) else both.shared)(request)
 
 
 async def _import(both: BothFiles, request: Any) -> Any:
     if request.all_projects and both.is_remote and both.keeps_user:
-        # The node reads the files, so `user` facts in them could not be held back.
+        # The server reads the files, so `user` facts in them could not be kept private.
         raise Invalid(
-            "cannot import all projects into a node: the files may hold private `user` facts",
-            "export and import one project at a time, or import on the node's machine",
+            "cannot import all projects into a server: the files may contain private `user` facts",
+            "export and import one project at a time, or import on the server's machine",
         )
-    return await _by_project(both, request)
+    return await _route_by_project(both, request)
 
 
 async def _back_up(both: BothFiles, request: Any) -> Any:
-    """Add the private file to a node's backup. A local backup packs it by itself."""
+    """Add the private database to a server's backup. A local backup includes it already."""
     result = await both.shared(request)
     target = Path(request.target)
     error = await asyncio.to_thread(private_backups.add_to_node_backup, both.ctx.settings, target)
@@ -88,16 +91,16 @@ async def _back_up(both: BothFiles, request: Any) -> Any:
 
 
 async def _refuse_votes(both: BothFiles, request: Any) -> Any:
-    for name in filter(None, map(_name_fact, getattr(request, "votes", [request]))):
+    for name in filter(None, map(_get_fact_id, getattr(request, "votes", [request]))):
         if await both.resolve_private(name):
-            raise Invalid(f"fact {name} is private, and private facts take no votes", "revise or retract it instead")
+            raise Invalid(f"cannot vote on fact {name}: it is private", "revise or retract it instead")
     return await both.shared(request)
 
 
 async def _read_status(both: BothFiles, request: Any) -> Any:
     from cortex.ops.node.database_file import read_figures  # only `status` needs this module
 
-    # The shared file of a local memory counts the review queue of both files.
+    # A local shared database already counts the review queue of both databases.
     private = await (both.private(request) if both.is_remote else read_figures(both.ctx))
     facts = private.facts - sum((await both.ctx.database.read(captured.count_candidates)).values())
     shared = await both.shared(request)
@@ -108,10 +111,10 @@ async def _read_status(both: BothFiles, request: Any) -> Any:
     )
 
 
-async def _look_up_told(both: BothFiles, request: Any) -> Any:
-    """The private file first, so that a node never learns its ids."""
+async def _look_up_shown_facts(both: BothFiles, request: Any) -> Any:
+    """Ask the private database first, so that a server never learns private ids."""
     private = await both.private(request)
-    rest = [told for told, fact in zip(request.revisions, private.facts, strict=True) if fact is None]
+    rest = [revision for revision, fact in zip(request.revisions, private.facts, strict=True) if fact is None]
     shared = iter((await both.shared(structs.replace(request, revisions=rest))).facts)
     return structs.replace(private, facts=[fact or next(shared) for fact in private.facts])
 
@@ -124,35 +127,35 @@ async def _verify(both: BothFiles, request: Any) -> Any:
 
 
 async def _diagnose(both: BothFiles, request: Any) -> Any:
-    """The shared checks, and those of the private file that fail."""
+    """Return the shared database's checks, plus the private database's failed checks."""
     shared = await both.shared(request)
     failed = [one for one in (await both.private(request)).checks if not one.ok and one not in shared.checks]
     added = [structs.replace(one, name=f"private {one.name}") for one in failed]
     return structs.replace(shared, ok=shared.ok and not added, checks=[*shared.checks, *added])
 
 
-async def _maintain(both: BothFiles, request: Any) -> Any:
-    """Run on both files, and add up the counts."""
+async def _run_on_both(both: BothFiles, request: Any) -> Any:
+    """Run a request on both databases, and add up the counts."""
     shared = await both.shared(request)
     try:
         private = structs.asdict(await both.private(request))
     except CortexError as error:
-        error.message = f"the private file: {error.message}"
+        error.message = f"the private database: {error.message}"
         raise
     return structs.replace(shared, **{name: getattr(shared, name) + n for name, n in private.items() if type(n) is int})
 
 
 async def _review(both: BothFiles, request: Any) -> Any:
-    """The review of a local memory reads both files itself."""
+    """Route a review request. A local review reads both databases without help."""
     if not both.is_remote:
         return await both.shared(request)
-    from cortex.ops.private import reviewing  # it imports the votes, which everyday commands do not need
+    from cortex.ops.private import reviewing  # imported late: it loads the votes
 
     return await reviewing.route_review(both, request)
 
 
 def _defer(module: str, function: str) -> Route:
-    """A route that imports its module on first use, so that a command does not import the operations of the others."""
+    """Return a route that imports its module on first use, to keep start-up fast."""
 
     def route(both: BothFiles, request: Any) -> Awaitable[Any]:
         declared: Route = getattr(importlib.import_module(f"cortex.ops.private.{module}"), function)
@@ -161,8 +164,8 @@ def _defer(module: str, function: str) -> Route:
     return route
 
 
-def _with_quotes(forget: Route) -> Route:
-    """A route that also forgets the lessons that quote the forgotten facts."""
+def _wrap_forget(forget: Route) -> Route:
+    """Wrap a route so that it also removes forgotten lessons from the episodes that quote them."""
 
     async def route(both: BothFiles, request: Any) -> Any:
         from cortex.ops.private.lesson_quotes import forget_with_quotes  # only forgetting needs it
@@ -172,12 +175,12 @@ def _with_quotes(forget: Route) -> Route:
     return route
 
 
-# An operation that is not listed works on the shared file.
+# Operations that are not listed here use only the shared database.
 ROUTES: dict[str, Route] = {
     "fact.store": _defer("writing", "store"),
     "fact.store_batch": _defer("writing", "store_batch"),
     "fact.revise": _defer("replacing", "revise"),
-    "fact.forget": _with_quotes(_defer("writing", "forget")),
+    "fact.forget": _wrap_forget(_defer("writing", "forget")),
     "private.share": _defer("sharing", "share_facts"),
     "project.rename": _defer("writing", "rename_project"),
     "memory.search": _defer("reading", "search"),
@@ -189,20 +192,20 @@ ROUTES: dict[str, Route] = {
     "transfer.import": _import,
     "node.backup": _back_up,
     "node.status": _read_status,
-    "activity.facts": _look_up_told,
+    "activity.facts": _look_up_shown_facts,
     "node.doctor": _diagnose,
     "ledger.verify": _verify,
     **dict.fromkeys(("review.list", "review.decide", "review.propose", "review.undo"), _review),
-    **dict.fromkeys(("node.reindex", "memory.embed"), _maintain),
+    **dict.fromkeys(("node.reindex", "memory.embed"), _run_on_both),
     **dict.fromkeys(("fact.retract_many", "project.delete"), _defer("writing", "remove_many")),
-    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _with_quotes(_defer("writing", "remove_many"))),
+    **dict.fromkeys(("fact.forget_many", "fact.forget_tagged"), _wrap_forget(_defer("writing", "remove_many"))),
     **dict.fromkeys(("fact.show", "fact.history"), _defer("replacing", "show")),
-    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _by_id),
+    **dict.fromkeys(("fact.retract", "fact.pin", "fact.unpin", "ledger.history", "ledger.prove"), _route_by_id),
     **dict.fromkeys(
         ("vote.cast", "vote.cast_batch", "vote.read", "vote.resolve", "vote_ledger.history"), _refuse_votes
     ),
-    **dict.fromkeys(("transfer.documents", "transfer.end_documents"), _by_project),
-    **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _by_project),
-    **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _by_project),
-    **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _by_project),
+    **dict.fromkeys(("transfer.documents", "transfer.end_documents"), _route_by_project),
+    **dict.fromkeys(("memory.relate", "graph.entities", "graph.show", "graph.path"), _route_by_project),
+    **dict.fromkeys(("episode.record", "episode.list", "pattern.list", "pattern.draw"), _route_by_project),
+    **dict.fromkeys(("memory.days", "memory.audit", "code.facts"), _route_by_project),
 }

@@ -1,4 +1,4 @@
-"""How operations reach the sync loop, which lives in a higher layer and is absent on a single node."""
+"""The operations' handle to the sync loop, which is in a higher layer and absent if there are no peers."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from cortex.ledger.exchange.messages import SyncMessage
     from cortex.memory.replication.reasons import MissingReasons
 
-# How soon a running process notices `cortex hub set` or `unset` by another one.
+# The time within which a running process notices that another one ran `cortex hub set` or `unset`.
 HUB_FILE_CHECK_SECONDS = 0.05
 IDLE_CHECK_SECONDS = 1
 
@@ -34,7 +34,7 @@ class PeerState(Struct, frozen=True, kw_only=True):
 
 
 class RoundResult(Struct, kw_only=True):
-    """What a round has moved. `forked` names the origins of which the two sides hold different histories."""
+    """The totals of one sync round. `forked` lists the logs whose history differs between the two sides."""
 
     received: int = 0
     sent: int = 0
@@ -46,7 +46,7 @@ class RoundResult(Struct, kw_only=True):
 
 
 class Confirmations(Struct, frozen=True, kw_only=True):
-    """The peers that hold every change made on this node so far, and those not known to."""
+    """The peers that confirmed every change made on this node so far, and those that have not."""
 
     confirmed: list[str] = []
     unconfirmed: list[str] = []
@@ -56,32 +56,32 @@ class Syncing(Protocol):
     """A sync loop. Its methods may be awaited on any event loop."""
 
     async def run_operation(self, ctx: Any, operation: Any, request: Request[Any]) -> Struct:
-        """Run an operation, with the help of peers where it needs them.
+        """Run an operation, involving peers if it needs them.
 
-        `ctx` is a Context and `operation` an Operation. Both types depend on this module, so it cannot name them.
+        `ctx` is a Context and `operation` an Operation. Both types depend on this module, so it cannot import them.
         """
 
     async def sync_now(self, progress: Progress = silent) -> dict[str, RoundResult | CortexError]:
         """Run a round with every peer."""
 
     async def ask_peers(self, message: "SyncMessage") -> dict[str, "SyncMessage | CortexError"]:
-        """Send one message to every peer. Nothing of the answers is taken in."""
+        """Send one message to every peer, and return the replies without storing their content."""
 
     async def confirm_changes(self) -> Confirmations:
         """Send this node's changes now, waiting a few seconds at most."""
 
     def peer_states(self) -> list[PeerState]:
-        """The outcome of the last round with each peer."""
+        """Return the outcome of the last round with each peer."""
 
     def wake(self, name: str | None = None) -> None:
-        """Ask for a round with all peers, or with the named one, whose backoff ends."""
+        """Request a round with all peers, or end the named peer's backoff and request one with it."""
 
     def close(self) -> None:
-        """End the rounds under way."""
+        """Stop any running rounds."""
 
 
 class SyncHandle:
-    """Holds an application's sync loop, if any: a member's is attached, a device's follows the hub file."""
+    """The holder of an application's sync loop. A member attaches one; a device's depends on its hub file."""
 
     def __init__(self) -> None:
         self._loop: Syncing | None = None
@@ -89,33 +89,34 @@ class SyncHandle:
         self._file_version: tuple[int, int] | None = None
         self._check_at = 0.0
         self._changing = threading.Lock()
-        # What exchanges remember: the reasons to ask each member for, and the origins whose clock was reported.
+        # State that outlives an exchange: the vote reasons to request from each member, and the origins whose clock was
+        # already reported.
         self.missing_reasons: dict[str, MissingReasons] = {}
         self.reported_clocks: set[str] = set()
-        # The erased facts that were last seen unscrubbed, and since when; None before the first exchange.
+        # The erased facts that were unscrubbed at the last check, and since when. None before the first exchange.
         self.unscrubbed: tuple[list[str], float] | None = None
 
     def attach(self, loop: Syncing) -> None:
-        """Use the loop of a member, which has no hub."""
+        """Use a cluster member's loop, and stop following the hub file."""
         self.close()
         self._loop = loop
 
     def follow_hub_file(self, path: Path, open_loop: Callable[[], Syncing]) -> None:
-        """Have a loop from `open_loop` for as long as `path` exists, and a new one whenever it changes."""
+        """Run a loop from `open_loop` while `path` exists, and restart it whenever the file changes."""
         if self._loop is None:
             self._device = str(path), open_loop
             self.refresh()
 
     def current_loop(self) -> Syncing | None:
-        """The loop; None on a single node."""
+        """Return the sync loop, or None if there are no peers."""
         if time.monotonic() >= self._check_at:
             self.refresh()
         return self._loop
 
     def refresh(self) -> None:
-        """Look at the hub file now."""
+        """Check the hub file now, and start or stop the loop accordingly."""
         with self._changing:
-            if self._device is not None and (version := _file_version(self._device[0])) != self._file_version:
+            if self._device is not None and (version := _read_file_version(self._device[0])) != self._file_version:
                 old, self._loop = self._loop, None if version is None else self._device[1]()
                 self._file_version = version
                 if old is not None:
@@ -123,38 +124,37 @@ class SyncHandle:
             self._check_at = time.monotonic() + HUB_FILE_CHECK_SECONDS
 
     async def watch_hub_file(self) -> None:
-        """For a server that may get no request: look at the hub file from time to time, until cancelled."""
+        """Check the hub file periodically until cancelled, because an idle server has no requests to trigger that."""
         while self._device is not None:
             await asyncio.sleep(IDLE_CHECK_SECONDS)
             self.current_loop()
 
     async def sync_now(self, progress: Progress = silent) -> dict[str, RoundResult | CortexError]:
-        """Run a round with every peer; the outcomes by peer."""
+        """Run a round with every peer, and return the outcomes by peer."""
         return {} if self._loop is None else await self._loop.sync_now(progress)
 
     async def ask_peers(self, message: "SyncMessage") -> dict[str, "SyncMessage | CortexError"]:
-        """Each peer's answer to one message, or the error."""
+        """Return each peer's reply to one message, or its error."""
         return {} if self._loop is None else await self._loop.ask_peers(message)
 
     async def confirm_changes(self) -> Confirmations:
-        """Send this node's changes now, and say which peers have them."""
+        """Send this node's changes now, and report which peers have them."""
         return Confirmations() if self._loop is None else await self._loop.confirm_changes()
 
     def peer_states(self) -> list[PeerState]:
-        """The outcome of the last round with each peer."""
         return [] if self._loop is None else self._loop.peer_states()
 
     def close(self) -> None:
-        """End the loop and start no other."""
+        """Stop the loop permanently."""
         with self._changing:
             old, self._loop, self._device = self._loop, None, None
         if old is not None:
             old.close()
 
 
-def _file_version(path: str) -> tuple[int, int] | None:
+def _read_file_version(path: str) -> tuple[int, int] | None:
     try:
-        status = os.stat(path)  # noqa: PTH116 - on the path of requests, where a Path costs more than the call
+        status = os.stat(path)  # noqa: PTH116  # runs during requests, and creating a Path costs more than the call
     except OSError:
         return None
     return status.st_ino, status.st_mtime_ns

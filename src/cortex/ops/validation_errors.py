@@ -1,4 +1,4 @@
-"""Data that does not fit a request, in our words: what was found at which place, and what to give there."""
+"""Readable errors for invalid request data, which name the field, its value and the accepted values."""
 
 import re
 from collections.abc import Callable
@@ -18,7 +18,7 @@ _PLACE = re.compile(r" - at (`key` in )?`\$((?:\.\w+|\[(?:\d+|\.\.\.)\])*)`\Z")
 _STEP = re.compile(r"\.(\w+)|\[(\d+|\.\.\.)\]")
 _LISTS = (inspect.ListType, inspect.SetType, inspect.FrozenSetType, inspect.VarTupleType)
 _UNKNOWN = "Object contains unknown field "
-# What stands at a place that cannot be walked to: the values and the keys of an object.
+# A placeholder for a value that msgspec's error path does not identify: a key or value inside a mapping.
 _UNSEEN = object()
 _SHOWN_CHARS = 60
 
@@ -38,158 +38,160 @@ _PARTS = {"str": "character", "array": "item", "object": "entry"}
 
 @dataclass(frozen=True)
 class _Place:
-    """Where in the request of `caller`: its name, what stands there, and the types and form that are accepted."""
+    """A position in a request to `caller`: its name, its value, and the accepted types and format."""
 
     caller: str
     name: str
-    found: object
+    value: object
     types: tuple[inspect.Type, ...]
     accepted: str = ""
 
     @property
     def fields(self) -> list[inspect.Field]:
-        """The fields of the object that is accepted here."""
+        """The fields of the object that is expected at this position."""
         return [field for kind in self.types if isinstance(kind, inspect.StructType) for field in kind.fields]
 
     @property
-    def strangers(self) -> list[str]:
-        """What stands here under names that are no fields."""
+    def unknown_fields(self) -> list[str]:
+        """The keys at this position that are not known fields."""
         known = {field.encode_name for field in self.fields}
-        return [str(name) for name in self.found if name not in known] if isinstance(self.found, dict) else []
+        return [str(name) for name in self.value if name not in known] if isinstance(self.value, dict) else []
 
     @property
     def subject(self) -> str:
-        """What takes the fields: the operation, or the object within its request."""
+        """The name of the object that has the fields: the operation, or an object nested in its request."""
         return self.name or self.caller
 
     def __str__(self) -> str:
         return self.name or "the request"
 
 
-def explain(operation: Operation, given: object, error: msgspec.ValidationError, caller: str) -> CortexError:
-    """The error to raise for `given`, of which msgspec says `error`; `caller` is the operation's name for who asked."""
+def explain(operation: Operation, data: object, error: msgspec.ValidationError, caller: str) -> CortexError:
+    """Convert a msgspec error about `data` to a Cortex error. `caller` is the operation's name in the interface."""
     message = str(error)
     matched = _PLACE.search(message)
-    place = root = _Place(caller, "", given, _plain(inspect.type_info(operation.request)))
+    place = root = _Place(caller, "", data, _unwrap_type(inspect.type_info(operation.request)))
     for attribute, index in _STEP.findall(matched[2] if matched else ""):
-        place = _field(place, attribute) if attribute else _item(place, index)
-    if not place.types or (message.startswith(_UNKNOWN) and not place.strangers):
-        place = root  # the name of an unknown field may look like a place
+        place = _enter_field(place, attribute) if attribute else _enter_item(place, index)
+    if not place.types or (message.startswith(_UNKNOWN) and not place.unknown_fields):
+        place = root  # An unknown field's name may look like a path.
     if matched and matched[1]:
         place = _Place(caller, f"a key of {place}", _UNSEEN, ())
     reader = error.__cause__
-    if reader is not None and isinstance(said := reader.__cause__, CortexError):
-        return type(said)(f"{place}: {said.message}", said.hint)
+    if reader is not None and isinstance(cause := reader.__cause__, CortexError):
+        return type(cause)(f"{place}: {cause.message}", cause.hint)
     text = message[: matched.start()] if matched else message
-    for pattern, tell in _FORMS:
+    for pattern, explain_form in _FORMS:
         if form := pattern.match(text):
-            return tell(place, form)
-    return Invalid(f"{place} is {_shown(place.found)}", text[:1].lower() + text[1:])
+            return explain_form(place, form)
+    return Invalid(f"{place} cannot be {_format_value(place.value)}", text[:1].lower() + text[1:])
 
 
-def _field(place: _Place, name: str) -> _Place:
-    found = place.found.get(name, _UNSEEN) if isinstance(place.found, dict) else _UNSEEN
-    given = [field.type for field in place.fields if field.encode_name == name]
-    types = tuple(kind for each in given for kind in _plain(each))
-    form = next(filter(None, map(_form, given)), "")
-    return _Place(place.caller, f"{place.name}.{name}" if place.name else name, found, types, form)
+def _enter_field(place: _Place, name: str) -> _Place:
+    value = place.value.get(name, _UNSEEN) if isinstance(place.value, dict) else _UNSEEN
+    declared = [field.type for field in place.fields if field.encode_name == name]
+    types = tuple(kind for each in declared for kind in _unwrap_type(each))
+    form = next(filter(None, map(_describe_format, declared)), "")
+    return _Place(place.caller, f"{place.name}.{name}" if place.name else name, value, types, form)
 
 
-def _item(place: _Place, index: str) -> _Place:
-    found: object = _UNSEEN
+def _enter_item(place: _Place, index: str) -> _Place:
+    value: object = _UNSEEN
     types: tuple[inspect.Type, ...] = ()
     form = ""
-    if index != "..." and isinstance(place.found, list | tuple) and int(index) < len(place.found):
-        found = place.found[int(index)]
+    if index != "..." and isinstance(place.value, list | tuple) and int(index) < len(place.value):
+        value = place.value[int(index)]
     for kind in place.types:
         inner = kind.item_type if isinstance(kind, _LISTS) else getattr(kind, "value_type", None)
-        types += _plain(inner) if inner is not None else ()
-        form = form or (_form(inner) if inner is not None else "")
-    return _Place(place.caller, f"{place.name}[{index}]", found, types, form)
+        types += _unwrap_type(inner) if inner is not None else ()
+        form = form or (_describe_format(inner) if inner is not None else "")
+    return _Place(place.caller, f"{place.name}[{index}]", value, types, form)
 
 
-def _plain(kind: inspect.Type) -> tuple[inspect.Type, ...]:
-    """The types that a type stands for, without what only describes or bounds them."""
+def _unwrap_type(kind: inspect.Type) -> tuple[inspect.Type, ...]:
+    """Return the members of a type, with unions expanded and metadata removed."""
     if isinstance(kind, inspect.Metadata):
-        return _plain(kind.type)
+        return _unwrap_type(kind.type)
     if isinstance(kind, inspect.UnionType):
-        return tuple(plain for part in kind.types for plain in _plain(part))
+        return tuple(plain for part in kind.types for plain in _unwrap_type(part))
     return (kind,)
 
 
-def _form(kind: inspect.Type) -> str:
-    """In words, the form that a text has to have, as `fields.form` wrote it beside its pattern."""
+def _describe_format(kind: inspect.Type) -> str:
+    """Return the description of a string's format, which `fields.pattern` stores with the pattern."""
     if isinstance(kind, inspect.Metadata):
-        return str((kind.extra or {}).get("form", "")) or _form(kind.type)
+        return str((kind.extra or {}).get("form", "")) or _describe_format(kind.type)
     if isinstance(kind, inspect.UnionType):
-        return next(filter(None, map(_form, kind.types)), "")
+        return next(filter(None, map(_describe_format, kind.types)), "")
     return ""
 
 
-def _unknown(place: _Place, _form: re.Match[str]) -> CortexError:
+def _explain_unknown_field(place: _Place, _form: re.Match[str]) -> CortexError:
     known = [field.encode_name for field in place.fields]
-    name = next(iter(place.strangers), "")
+    name = next(iter(place.unknown_fields), "")
     near = get_close_matches(name[:_SHOWN_CHARS], known, 1)
     hint = f"did you mean {near[0]}?" if near else f"it takes {', '.join(known) or 'nothing'}"
     return Invalid(f"{place.subject} has no field {name[:_SHOWN_CHARS]!r}", hint)
 
 
-def _missing(place: _Place, form: re.Match[str]) -> CortexError:
+def _explain_missing_field(place: _Place, form: re.Match[str]) -> CortexError:
     needed = ", ".join(field.encode_name for field in place.fields if field.required)
     return Invalid(f"{place.name}.{form[1]} is missing".removeprefix("."), f"{place.subject} needs {needed}")
 
 
-def _out_of_range(place: _Place, form: re.Match[str]) -> CortexError:
-    return Invalid(f"{place} is {_shown(place.found)}", f"give {_BOUNDS[form[1]]} {form[2].removesuffix('.0')}")
+def _explain_range(place: _Place, form: re.Match[str]) -> CortexError:
+    return Invalid(
+        f"{place} cannot be {_format_value(place.value)}", f"use {_BOUNDS[form[1]]} {form[2].removesuffix('.0')}"
+    )
 
 
-def _out_of_length(place: _Place, form: re.Match[str]) -> CortexError:
-    part, most = _PARTS[form[1]], form[2] == "<="
-    size = len(place.found) if isinstance(place.found, str | list | tuple | dict) else None
-    hint = f"give {_BOUNDS[form[2]]} {_counted(int(form[3]), part)}"
-    found = "of another length" if size is None else "empty" if size == 0 else ""
-    said = f"{place} is {found}" if found else f"{place} has {_counted(size or 0, part)}"
-    return TooLarge(said, hint) if most else Invalid(said, hint)
+def _explain_length(place: _Place, form: re.Match[str]) -> CortexError:
+    part, is_too_long = _PARTS[form[1]], form[2] == "<="
+    size = len(place.value) if isinstance(place.value, str | list | tuple | dict) else None
+    hint = f"use {_BOUNDS[form[2]]} {_format_count(int(form[3]), part)}"
+    state = "the wrong length" if size is None else "empty" if size == 0 else ""
+    message = f"{place} is {state}" if state else f"{place} has {_format_count(size or 0, part)}"
+    return TooLarge(message, hint) if is_too_long else Invalid(message, hint)
 
 
-def _of_another_form(place: _Place, form: re.Match[str]) -> CortexError:
-    return Invalid(f"{place} is {_shown(place.found)}", f"give {place.accepted or f'text like {form[1]}'}")
+def _explain_format(place: _Place, form: re.Match[str]) -> CortexError:
+    return Invalid(f"{place} cannot be {_format_value(place.value)}", f"use {place.accepted or f'text like {form[1]}'}")
 
 
-def _of_another_kind(place: _Place, form: re.Match[str]) -> CortexError:
+def _explain_type(place: _Place, form: re.Match[str]) -> CortexError:
     if any(isinstance(kind, inspect.LiteralType) for kind in place.types):
-        return _no_choice(place, form)
-    wanted = [_NAMES.get(name, name) for name in form[1].split(" | ") if name != "null"]
-    found = f"the text {_shown(place.found)}" if isinstance(place.found, str) else _shown(place.found)
-    return Invalid(f"{place} is {found}", f"give {' or '.join(wanted)}")
+        return _explain_choice(place, form)
+    expected = [_NAMES.get(name, name) for name in form[1].split(" | ") if name != "null"]
+    actual = f"the text {_format_value(place.value)}" if isinstance(place.value, str) else _format_value(place.value)
+    return Invalid(f"{place} cannot be {actual}", f"use {' or '.join(expected)}")
 
 
-def _no_choice(place: _Place, _form: re.Match[str]) -> CortexError:
+def _explain_choice(place: _Place, _form: re.Match[str]) -> CortexError:
     choices = [value for kind in place.types if isinstance(kind, inspect.LiteralType) for value in kind.values]
-    return Invalid(f"{place} is {_shown(place.found)}", f"give one of {', '.join(map(str, choices))}")
+    return Invalid(f"{place} cannot be {_format_value(place.value)}", f"use one of {', '.join(map(str, choices))}")
 
 
-def _shown(found: object) -> str:
-    if found is _UNSEEN:
-        return "another value"
-    if isinstance(found, dict):
+def _format_value(value: object) -> str:
+    if value is _UNSEEN:
+        return "this value"
+    if isinstance(value, dict):
         return "an object"
-    if found is None or isinstance(found, bool):
-        return msgspec.json.encode(found).decode()
-    return value_types.shown(found)
+    if value is None or isinstance(value, bool):
+        return msgspec.json.encode(value).decode()
+    return value_types.shown(value)
 
 
-def _counted(count: int, part: str) -> str:
+def _format_count(count: int, part: str) -> str:
     return counted(count, part, "entries" if part == "entry" else None)
 
 
-# The forms of msgspec's messages, without their place.
+# Patterns for msgspec's messages, without the trailing path.
 _FORMS: tuple[tuple[re.Pattern[str], Callable[[_Place, re.Match[str]], CortexError]], ...] = (
-    (re.compile(_UNKNOWN), _unknown),
-    (re.compile(r"Object missing required field `(\w+)`"), _missing),
-    (re.compile(r"Expected `(?:int|float)` (<=|>=|<|>) (\S+)\Z"), _out_of_range),
-    (re.compile(r"Expected `(str|array|object)` of length (<=|>=) (\d+)\Z"), _out_of_length),
-    (re.compile(r"Expected `str` matching regex (.*)\Z", re.DOTALL), _of_another_form),
-    (re.compile(r"Expected `([^`]+)`(?:, got `\w+`)?\Z"), _of_another_kind),
-    (re.compile(r"Invalid enum value "), _no_choice),
+    (re.compile(_UNKNOWN), _explain_unknown_field),
+    (re.compile(r"Object missing required field `(\w+)`"), _explain_missing_field),
+    (re.compile(r"Expected `(?:int|float)` (<=|>=|<|>) (\S+)\Z"), _explain_range),
+    (re.compile(r"Expected `(str|array|object)` of length (<=|>=) (\d+)\Z"), _explain_length),
+    (re.compile(r"Expected `str` matching regex (.*)\Z", re.DOTALL), _explain_format),
+    (re.compile(r"Expected `([^`]+)`(?:, got `\w+`)?\Z"), _explain_type),
+    (re.compile(r"Invalid enum value "), _explain_choice),
 )

@@ -1,4 +1,4 @@
-"""Writing an answer to a file that its reader named."""
+"""Writing of a response to a file that the caller named."""
 
 import msgspec
 from msgspec import Struct
@@ -7,8 +7,8 @@ from cortex.base.system import files
 from cortex.ops import fields
 
 
-def write_answer(found: Struct, path: str) -> str:
-    """Write an answer as JSON to a new file, whole or not at all. Returns its absolute path."""
+def write_answer(response: Struct, path: str) -> str:
+    """Write a response as JSON to a new file, atomically. Return its absolute path."""
     target = fields.path_of(path)
-    files.write_whole(target, msgspec.json.format(msgspec.json.encode(found)))
+    files.write_whole(target, msgspec.json.format(msgspec.json.encode(response)))
     return str(target.absolute())

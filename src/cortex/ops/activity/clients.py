@@ -1,4 +1,4 @@
-"""The clients of a memory on this machine: which are installed, and when each last used it."""
+"""The clients on this machine: which are installed, and when each last used Cortex."""
 
 from collections.abc import Iterable
 from datetime import UTC, datetime
@@ -11,24 +11,24 @@ from cortex.settings import Settings
 
 
 def list_clients(settings: Settings) -> list[ClientActivity]:
-    """The installed clients and all others that have used the memory."""
+    """List the installed clients and any others that have used Cortex."""
     record, installed = ActivityRecord.locate(settings), list_installed(settings)
     try:
         used, off = record.read_marks("used"), set(record.read_marks("off"))
-    except OSError:  # `status` must still work; a list of sessions reports the fault
+    except OSError:  # `status` must still work. Listing the sessions reports this error.
         used, off = {}, set()
     return sort_clients(
         ClientActivity(
             name=name,
             installed=name in installed,
             last_used_at=times.canonical(datetime.fromtimestamp(used[name], UTC)) if name in used else None,
-            keeps_sessions=name not in off,  # a mark for one project has another name
+            keeps_sessions=name not in off,  # A per-project opt-out has a different mark name.
         )
         for name in installed | used.keys()
     )
 
 
 def sort_clients(clients: Iterable[ClientActivity]) -> list[ClientActivity]:
-    """The last active first, and otherwise by name."""
+    """Sort clients by last use, most recent first, then by name."""
     by_name = sorted(clients, key=lambda client: client.name)
     return sorted(by_name, key=lambda client: client.last_used_at or "", reverse=True)

@@ -1,4 +1,4 @@
-"""The words for events and states that the command line and the dashboard share."""
+"""Labels for events and states, shared by the command line and the dashboard."""
 
 from cortex.ops.activity.model import ActivityEvent, ToldFact
 
@@ -13,10 +13,10 @@ _STATES = {"current": "", "false": "resolved as false", "unknown": "this revisio
 
 
 def describe_event(event: ActivityEvent) -> str:
-    """The heading of an event."""
+    """Return the heading of an event."""
     return _EVENTS.get(event.kind) or f"Tool {event.tool}"
 
 
 def describe_state(fact: ToldFact) -> str:
-    """The change to a fact since it was shown; empty if there is none."""
+    """Describe how a fact changed after it was shown. Return an empty string if it did not."""
     return _STATES.get(fact.state, f"since {fact.state}")

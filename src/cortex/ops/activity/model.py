@@ -9,7 +9,7 @@ from cortex.ops.operation import Request
 
 SESSIONS_DEFAULT = 20
 SESSIONS_MAX = 100
-# Of a longer session, the briefing and the latest events are listed. All are counted.
+# A longer session lists only its briefing and its latest events. The totals still count every event.
 EVENTS_MAX = 500
 LOOKUPS_MAX = 1_000
 
@@ -17,10 +17,10 @@ FactState: TypeAlias = Literal["current", "revised", "replaced", "expired", "ret
 
 
 class ToldFact(Struct, frozen=True, kw_only=True):
-    """The revision of a fact that an agent was shown, and what has become of it. A long text is cut.
+    """A fact revision that an agent was shown, with its present state. Long content is truncated.
 
-    `state` is `false` if a person resolved it as false.
-    It is `unknown`, and `content` empty, if the memory no longer has that revision, as after a restore.
+    `state` is `false` if a person resolved the fact as false. It is `unknown`, and `content` is empty, if the revision
+    is no longer stored, for example after a restore.
     """
 
     id: str
@@ -35,7 +35,7 @@ class ToldFact(Struct, frozen=True, kw_only=True):
 
 
 class ActivityEvent(Struct, frozen=True, kw_only=True):
-    """One reply of a hook or a tool, with the tokens of its text, or one save by a hook."""
+    """One reply from a hook or tool, or one save by a hook. `tokens` is the size of the reply."""
 
     at: str
     kind: EventKind
@@ -46,7 +46,7 @@ class ActivityEvent(Struct, frozen=True, kw_only=True):
 
 
 class ActivityTotal(Struct, frozen=True, kw_only=True):
-    """The events of one kind in a session, the different facts in them, and their tokens."""
+    """The number of events, distinct facts and tokens for one kind of event in a session."""
 
     events: int
     facts: int
@@ -54,10 +54,10 @@ class ActivityTotal(Struct, frozen=True, kw_only=True):
 
 
 class AgentSession(Struct, frozen=True, kw_only=True):
-    """One conversation of an agent. `tokens` is all that Cortex added to its context.
+    """One conversation of an agent. `tokens` is the total that Cortex added to its context.
 
-    `prompts` includes the notes after edits, `briefing` the map of the code. The tokens of `changes` are those of the
-    facts that were stored or changed.
+    `prompts` includes the notes shown after edits, and `briefing` includes the code map. `changes` counts the tokens of
+    the facts that were stored or changed.
     """
 
     id: str
@@ -76,7 +76,7 @@ class AgentSession(Struct, frozen=True, kw_only=True):
 
 
 class ClientActivity(Struct, frozen=True, kw_only=True):
-    """A client that is installed or has used the memory. `keeps_sessions` is false if --no-keep applies to it."""
+    """A client that is installed or has used Cortex. `keeps_sessions` is false if --no-keep applies to it."""
 
     name: str
     installed: bool
@@ -85,9 +85,9 @@ class ClientActivity(Struct, frozen=True, kw_only=True):
 
 
 class Activity(Struct, frozen=True, kw_only=True):
-    """Recent agent sessions and clients, the last active first. `more` is true if there are earlier sessions.
+    """Recent agent sessions and clients, most recent first. `more` is true if there are earlier sessions.
 
-    If the client that was asked for has no session, `other_clients` names those that have one.
+    If the requested client has no sessions, `other_clients` names the clients that do.
     """
 
     sessions: list[AgentSession]
@@ -99,14 +99,16 @@ class Activity(Struct, frozen=True, kw_only=True):
 class ListActivity(Request[Activity], frozen=True, kw_only=True):
     """List recent agent sessions."""
 
-    session: Annotated[str, Meta(description="One session in full: its id, or `last`.", max_length=64)] | None = None
+    session: Annotated[str, Meta(description="Show one session in full: its id, or `last`.", max_length=64)] | None = (
+        None
+    )
     client: Annotated[str, Meta(description="Only the sessions of this client or agent.", max_length=200)] | None = None
-    limit: Annotated[int, Meta(description="How many sessions.", ge=1, le=SESSIONS_MAX)] = SESSIONS_DEFAULT
-    full: Annotated[bool, Meta(description="Every session in full.")] = False
+    limit: Annotated[int, Meta(description="Maximum number of sessions.", ge=1, le=SESSIONS_MAX)] = SESSIONS_DEFAULT
+    full: Annotated[bool, Meta(description="Show every session in full.")] = False
 
 
 class ToldRevision(Struct, frozen=True, kw_only=True):
-    """A revision by its number and `recorded_at`. With the number 0, it is the one that was current `at` that time."""
+    """A revision, identified by its number and `recorded_at`. Revision 0 means the one current at time `at`."""
 
     id: Annotated[str, Meta(max_length=36)]
     revision: Annotated[int, Meta(ge=0)] = 0
@@ -115,12 +117,12 @@ class ToldRevision(Struct, frozen=True, kw_only=True):
 
 
 class ToldFacts(Struct, frozen=True, kw_only=True):
-    """A fact for each revision that was asked for; null if it is forgotten, unknown or out of reach."""
+    """One fact for each requested revision, or null if it is forgotten, unknown or not accessible."""
 
     facts: list[ToldFact | None]
 
 
 class LookUpToldFacts(Request[ToldFacts], frozen=True, kw_only=True):
-    """Look up the revisions that an activity record names."""
+    """Look up the fact revisions listed in an activity record."""
 
     revisions: Annotated[list[ToldRevision], Meta(description="The revisions, by full id.", max_length=LOOKUPS_MAX)]

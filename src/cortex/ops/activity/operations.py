@@ -1,4 +1,4 @@
-"""The operation that lists agent sessions, and the list of this folder's operations."""
+"""The operation that lists agent sessions, and the list of all activity operations."""
 
 import asyncio
 from functools import partial
@@ -24,30 +24,35 @@ from cortex.ops.operation import Cli, Operation, operation
     confined=True,
 )
 async def list_activity(ctx: Context, request: ListActivity) -> Activity:
-    """Show what your agents were told.
+    """Show which facts your agents received.
 
-    Lists recent agent sessions with their counts of facts and tokens. For one session it shows the briefing, the
-    facts that hooks and tools added, and those that the agent stored or changed.
+    Lists recent agent sessions with their fact and token counts. For a single session, shows the briefing, the facts
+    that hooks and tools added, and the facts that the agent stored or changed.
     """
     joined = await sessions.read_sessions(ActivityRecord.locate(ctx.settings), ctx.reach)
     if ctx.caller.grant.key is not None:
         joined = await _drop_unshared(ctx, joined)
-    # Through `call`, which adds the private file for its owner.
+    # Use `ctx.call`, so that the owner's lookups include the private database.
     described = await sessions.describe_sessions(joined, request, partial(ctx.call, decoded=True))
-    clients = _list_seen(joined) if ctx.reach.limited else await asyncio.to_thread(list_clients, ctx.settings)
+    clients = (
+        _list_session_clients(joined) if ctx.reach.limited else await asyncio.to_thread(list_clients, ctx.settings)
+    )
     activity = sessions.build_activity(described, clients, request)
     return sessions.add_other_clients(activity, request, (one.events[0].client for one in joined))
 
 
 async def _drop_unshared(ctx: Context, joined: list[JoinedSession]) -> list[JoinedSession]:
-    """Leave out the owner's sessions in projects that the shared file does not list, since their names are private."""
+    """Drop the owner's sessions in projects missing from the shared database, because those names are private."""
     names = {one.events[0].project for one in joined}
     shared = await ctx.database.read(partial(projects.keep_with_facts, names=names))
     return [one for one in joined if one.events[0].project in shared or any(event.has_key for event in one.events)]
 
 
-def _list_seen(joined: list[JoinedSession]) -> list[ClientActivity]:
-    """The clients of these sessions. Installs and times of last use span all projects, so they are left out."""
+def _list_session_clients(joined: list[JoinedSession]) -> list[ClientActivity]:
+    """List the clients of these sessions.
+
+    The machine-wide records of installation and last use are not read, because they cover all projects.
+    """
     last_used = {
         event.agent if event.has_key else event.client: event.at
         for event in sorted((event for session in joined for event in session.events), key=lambda event: event.at)

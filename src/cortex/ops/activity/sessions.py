@@ -1,4 +1,4 @@
-"""Turn the events of an activity record into sessions with texts and totals."""
+"""Conversion of recorded events into agent sessions with fact texts and totals."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -32,7 +32,7 @@ LookUp: TypeAlias = Callable[[LookUpToldFacts], Awaitable[ToldFacts]]
 
 
 async def read_sessions(record: ActivityRecord, reach: ProjectAccess) -> list[JoinedSession]:
-    """The sessions in the projects in reach, the last active first. Raises Unavailable."""
+    """Read the sessions in the projects that the caller may access, most recent first. Raises Unavailable."""
 
     def read() -> list[JoinedSession]:
         return join_sessions([event for event in record.read_events() if reach.includes(event.project)])
@@ -40,22 +40,26 @@ async def read_sessions(record: ActivityRecord, reach: ProjectAccess) -> list[Jo
     try:
         return await asyncio.to_thread(read)
     except OSError as error:
-        raise Unavailable(f"cannot read {record.folder}: {error.strerror}", "check its mode, or delete it") from None
+        raise Unavailable(
+            f"cannot read {record.folder}: {error.strerror}", "check its permissions, or delete it"
+        ) from None
 
 
 async def describe_sessions(
     joined: Sequence[JoinedSession], request: ListActivity, look_up: LookUp
 ) -> list[AgentSession]:
-    """The sessions that a request asks for, with all their events, and one more if there is one."""
+    """Describe the requested sessions with all their events, plus one extra session to show that more exist."""
     sessions: list[AgentSession] = []
-    for one in joined:
-        first = one.events[0]
-        agent = next((event.agent for event in one.events if event.kind == "tool"), first.agent)
-        if request.session not in (None, LAST, one.id) or request.client not in (None, first.client, agent):
+    for session in joined:
+        first = session.events[0]
+        agent = next((event.agent for event in session.events if event.kind == "tool"), first.agent)
+        if request.session not in (None, LAST, session.id) or request.client not in (None, first.client, agent):
             continue
-        facts = await look_up_all([told for event in one.events for told in _list_revisions(event)], look_up)
-        if events := [shown for event in one.events if (shown := _describe_event(event, facts))]:
-            sessions.append(summarize_session(one.id, first.client, agent, first.project, events))
+        facts = await look_up_all(
+            [revision for event in session.events for revision in _list_revisions(event)], look_up
+        )
+        if events := [shown for event in session.events if (shown := _describe_event(event, facts))]:
+            sessions.append(summarize_session(session.id, first.client, agent, first.project, events))
         if len(sessions) > (0 if request.session else request.limit):
             break
     return sessions
@@ -63,14 +67,14 @@ async def describe_sessions(
 
 async def look_up_all(revisions: Iterable[ToldRevision], look_up: LookUp) -> dict[ToldRevision, ToldFact | None]:
     """Look up any number of revisions, each once."""
-    wanted, found = list(dict.fromkeys(revisions)), list[ToldFact | None]()
-    for start in range(0, len(wanted), LOOKUPS_MAX):
-        found += (await look_up(LookUpToldFacts(revisions=wanted[start : start + LOOKUPS_MAX]))).facts
-    return dict(zip(wanted, found, strict=True))
+    unique, facts = list(dict.fromkeys(revisions)), list[ToldFact | None]()
+    for start in range(0, len(unique), LOOKUPS_MAX):
+        facts += (await look_up(LookUpToldFacts(revisions=unique[start : start + LOOKUPS_MAX]))).facts
+    return dict(zip(unique, facts, strict=True))
 
 
 def summarize_session(name: str, client: str, agent: str, project: str, events: list[ActivityEvent]) -> AgentSession:
-    """A session with the totals of its events, which are in order of time."""
+    """Build a session with the totals of its events, which must be in time order."""
     changed = {fact.id: fact.tokens for event in events for fact in event.changed}
     changes = sum(bool(event.changed) for event in events)
     return AgentSession(
@@ -81,27 +85,27 @@ def summarize_session(name: str, client: str, agent: str, project: str, events: 
         started_at=events[0].at,
         last_at=events[-1].at,
         tokens=sum(event.tokens for event in events),
-        briefing=_add_up(events, "briefing", "map"),
-        prompts=_add_up(events, "prompt", "edit"),
-        tools=_add_up(events, "tool"),
+        briefing=_sum_events(events, "briefing", "map"),
+        prompts=_sum_events(events, "prompt", "edit"),
+        tools=_sum_events(events, "tool"),
         changes=ActivityTotal(events=changes, facts=len(changed), tokens=sum(changed.values())),
         events=events,
     )
 
 
 def build_activity(sessions: list[AgentSession], clients: list[ClientActivity], request: ListActivity) -> Activity:
-    """The response to a request. Raises NotFound if it names a session that does not exist."""
+    """Build the response. Raises NotFound if the requested session does not exist."""
     if request.session is None:
         listed = [_cut_events(one) if request.full else structs.replace(one, events=[]) for one in sessions]
         return Activity(sessions=listed[: request.limit], clients=clients, more=len(listed) > request.limit)
     if not sessions:
-        hint = f"`cortex activity` lists those of the last {KEEP_DAYS} days"
-        raise NotFound(f"there is no agent session {request.session!r}", hint)
+        hint = f"`cortex activity` lists the sessions of the last {KEEP_DAYS} days"
+        raise NotFound(f"unknown agent session {request.session!r}", hint)
     return Activity(sessions=[_cut_events(sessions[0])], clients=clients)
 
 
 def add_other_clients(activity: Activity, request: ListActivity, recorded: Iterable[str]) -> Activity:
-    """If the request's client has no session, name the other clients of the `recorded` sessions."""
+    """Add the names of the other `recorded` clients if the requested client has no sessions."""
     if activity.sessions or request.client is None:
         return activity
     return structs.replace(activity, other_clients=sorted(set(recorded) - {request.client}))
@@ -114,7 +118,7 @@ def _cut_events(session: AgentSession) -> AgentSession:
     return structs.replace(session, events=events, omitted_events=session.omitted_events + omitted)
 
 
-def _add_up(events: Sequence[ActivityEvent], *kinds: str) -> ActivityTotal:
+def _sum_events(events: Sequence[ActivityEvent], *kinds: str) -> ActivityTotal:
     chosen = [event for event in events if event.kind in kinds]
     facts = {fact.id for event in chosen for fact in event.shown}
     return ActivityTotal(events=len(chosen), facts=len(facts), tokens=sum(event.tokens for event in chosen))
@@ -130,15 +134,15 @@ def _list_revisions(event: RecordedEvent) -> list[ToldRevision]:
 
 
 def _describe_event(event: RecordedEvent, facts: dict[ToldRevision, ToldFact | None]) -> ActivityEvent | None:
-    """The event without the facts that the caller cannot see; None if it was about no others."""
+    """Describe an event without the facts that the caller may not see. Return None if that hides all its facts."""
     shown, changed = (
         [fact for ref in refs if (fact := facts[_name_revision(ref, event)])] for refs in (event.shown, event.changed)
     )
     if (event.changed and not changed) or (event.shown and not (shown or changed)):
         return None
-    # The size of the whole reply would give away the size of the hidden facts.
-    is_whole = len(shown) + len(changed) == len(event.shown) + len(event.changed)
-    tokens = event.tokens if is_whole else sum(fact.tokens for fact in shown)
+    # The token count of the full reply would reveal the size of the hidden facts.
+    is_complete = len(shown) + len(changed) == len(event.shown) + len(event.changed)
+    tokens = event.tokens if is_complete else sum(fact.tokens for fact in shown)
     return ActivityEvent(
         at=event.at, kind=event.kind, tool=event.tool or None, tokens=tokens, shown=shown, changed=changed
     )

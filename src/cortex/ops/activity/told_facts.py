@@ -1,4 +1,4 @@
-"""The operation that finds the texts for the ids in an activity record."""
+"""The operation that looks up the fact texts for the ids in an activity record."""
 
 from msgspec import structs
 
@@ -26,15 +26,15 @@ TOLD_CHARS_MAX = 2_000
     example={"revisions": [{"id": "019b7a3c-52e1-7d40-9a6b-1c0e4f3a9c2e", "revision": 1}]},
 )
 async def look_up_told_facts(ctx: Context, request: LookUpToldFacts) -> ToldFacts:
-    """Look up the revisions that an agent was shown, and what has become of them.
+    """Look up fact revisions that an agent was shown, with their present state.
 
-    A client of a node needs this for the record that its hooks keep on its own machine.
+    Hooks record only fact ids, on the client's machine. A client that uses a server calls this to get the texts.
     """
 
     def read(tx: Tx) -> ToldFacts:
         now = effective_now(tx, ctx.now())
         histories = {fact_id: _read_history(tx, ctx, fact_id) for fact_id in {one.id for one in request.revisions}}
-        return ToldFacts(facts=[_describe(tx, ctx, histories[one.id], one, now) for one in request.revisions])
+        return ToldFacts(facts=[_describe_revision(tx, ctx, histories[one.id], one, now) for one in request.revisions])
 
     return await ctx.database.read(read)
 
@@ -45,11 +45,11 @@ def _read_history(tx: Tx, ctx: Context, fact_id: str) -> list[Fact]:
     return [fact for fact in lookup.history(tx, fact_id) if ctx.reach.includes(fact.project)]
 
 
-def _describe(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRevision, now: str) -> ToldFact | None:
+def _describe_revision(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRevision, now: str) -> ToldFact | None:
     if not history:
         return None
-    told, latest = _find_revision(history, wanted), history[-1]
-    state, successor = _read_state(tx, ctx, told or latest, latest, now)
+    shown, latest = _find_revision(history, wanted), history[-1]
+    state, successor = _read_state(tx, ctx, shown or latest, latest, now)
     fact = ToldFact(
         id=latest.id,
         revision=wanted.revision,
@@ -61,14 +61,14 @@ def _describe(tx: Tx, ctx: Context, history: list[Fact], wanted: ToldRevision, n
         replaced_by=successor,
         private=ctx.settings.is_private_file,
     )
-    if told is None:
+    if shown is None:
         return fact
-    content, tokens = abridge(told.content, TOLD_CHARS_MAX), token_count.count(told.content)
-    return structs.replace(fact, revision=told.revision, type=told.type, content=content, tokens=tokens, state=state)
+    content, tokens = abridge(shown.content, TOLD_CHARS_MAX), token_count.count(shown.content)
+    return structs.replace(fact, revision=shown.revision, type=shown.type, content=content, tokens=tokens, state=state)
 
 
 def _find_revision(history: list[Fact], wanted: ToldRevision) -> Fact | None:
-    """The time identifies a revision best: a sync may renumber revisions, and after a restore numbers are reused."""
+    """Find a revision, preferably by time: a sync may renumber revisions, and a restore reuses numbers."""
     if not wanted.revision:
         return next((fact for fact in reversed(history) if fact.recorded_at <= wanted.at), history[0])
     same_time = [fact for fact in history if fact.recorded_at == wanted.recorded_at]
@@ -78,8 +78,8 @@ def _find_revision(history: list[Fact], wanted: ToldRevision) -> Fact | None:
     return next((fact for fact in numbered if not wanted.recorded_at or fact.recorded_at < wanted.recorded_at), None)
 
 
-def _read_state(tx: Tx, ctx: Context, told: Fact, latest: Fact, now: str) -> tuple[FactState, str | None]:
-    """The state of a revision, and the id of the fact that replaced it if the caller may see that."""
+def _read_state(tx: Tx, ctx: Context, shown: Fact, latest: Fact, now: str) -> tuple[FactState, str | None]:
+    """Return the state of a revision, and the id of the fact that replaced it if the caller may see that fact."""
     if latest.retired_at is not None:
         return "retracted", None
     if replacements.read_link(latest) is not None:
@@ -90,6 +90,6 @@ def _read_state(tx: Tx, ctx: Context, told: Fact, latest: Fact, now: str) -> tup
     holder = slots.current(tx, latest.project, latest.key, now, None)
     if holder not in (None, latest.id) and latest.valid_from <= now:
         return "replaced", holder
-    if any(is_resolved_false(fact) for fact in (told, latest) if fact.content == told.content):
+    if any(is_resolved_false(fact) for fact in (shown, latest) if fact.content == shown.content):
         return "false", None
-    return "current" if told.content == latest.content else "revised", None
+    return "current" if shown.content == latest.content else "revised", None

@@ -1,1 +1,1 @@
-"""Where facts meet code: citing units when a fact is written, and checking them when it is read."""
+"""Anchors, which link a fact to code: they are created when the fact is written and checked when it is read."""

@@ -1,4 +1,4 @@
-"""The jobs that the memory's operations send to code memory. Imported only through `reading.load_code_jobs`."""
+"""The jobs that fact operations send to code memory. Import this only through `reading.load_code_jobs`."""
 
 import asyncio
 from dataclasses import replace
@@ -19,67 +19,76 @@ from cortex.ops.context import Context
 
 R = TypeVar("R", bound=Struct)
 
-# What a job may take beyond `code.deadline_ms`: the worker may have to start.
+# Extra time that a job gets on top of `code.deadline_ms`, because the worker may have to start first.
 STARTING_SECONDS = 3
 
 
 class AnchorJobs:
-    """Runs them for one caller. Checking and selecting never fail, so that facts can be read without code memory."""
+    """Anchor jobs for one caller.
+
+    `check` and `select_nearby` never fail, so facts stay readable when code memory is unavailable.
+    """
 
     def __init__(self, ctx: Context) -> None:
         self._ctx = ctx
 
     async def cite_units(self, names: list[str]) -> list[AnchorRecord]:
-        """The records of named units."""
-        found = await run_job(self._ctx, jobs.CiteUnits(names=names))
-        return list(dict.fromkeys(record for name in names for record in found.records[name]))
+        """Return the anchor records for the named symbols."""
+        cited = await run_job(self._ctx, jobs.CiteUnits(names=names))
+        return list(dict.fromkeys(record for name in names for record in cited.records[name]))
 
     async def cite_mentions(self, names: list[str], *, wait: bool = False) -> list[AnchorRecord]:
-        """The records of the names that fit one unit each. Without `wait`, a slow answer raises TimedOut."""
+        """Return anchor records for the names that match exactly one symbol.
+
+        Without `wait`, a slow job raises TimedOut.
+        """
         if not await asyncio.to_thread(self._is_in_workspace):
             return []
         job = jobs.CiteMentions(names=names)
-        found = await (run_job(self._ctx, job) if wait else self._run_briefly(job))
-        return list(dict.fromkeys(record for records in found.records.values() for record in records))
+        cited = await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
+        return list(dict.fromkeys(record for records in cited.records.values() for record in records))
 
     async def check(
         self, records: list[AnchorRecord], *, wait: bool = False, renew: bool = False
     ) -> jobs.CheckedAnchors:
-        """What became of the records. If code memory cannot say, they are unchecked for that reason."""
+        """Return the state of each anchor. If code memory fails, mark them all unchecked, with the error as reason."""
         job = jobs.CheckAnchors(records=records, wait=wait, renew=renew)
         try:
-            return await (run_job(self._ctx, job) if wait else self._run_briefly(job))
+            return await (run_job(self._ctx, job) if wait else self._run_with_deadline(job))
         except CortexError as error:
             return jobs.CheckedAnchors(
                 [jobs.CheckedAnchor(one, leave_unchecked(one, error.message)) for one in records]
             )
 
     async def select_nearby(self, records: list[AnchorRecord]) -> dict[AnchorRecord, Anchor]:
-        """The records that cite code on which the caller is working."""
+        """Select the anchors that point to code on which the caller is working."""
         try:
-            return (await self._run_briefly(jobs.SelectAnchors(records=records))).by_record
+            return (await self._run_with_deadline(jobs.SelectAnchors(records=records))).by_record
         except CortexError:
             return {}
 
     async def list_touched(self, since: str | None) -> list[str]:
-        """The units of the caller's tree that differ from a revision, or from HEAD."""
+        """List the symbols in the caller's tree that differ from the git revision `since`, or from HEAD."""
         return (await run_job(self._ctx, jobs.ListTouchedUnits(since=since))).addresses
 
     def _is_in_workspace(self) -> bool:
-        """Decided in this process, so that storing a fact in an unrelated folder or project starts no worker."""
+        """Check this in the current process, so that storing a fact outside any workspace starts no worker."""
         caller, records = describe_caller(self._ctx.caller), registry.recall_records(self._ctx.settings.code_folder)
         if caller.folder is None:
             return any(record.project == caller.project for record in records)
         return any(map(locate_folder(real_path(Path(caller.folder)), records).belongs_to, records))
 
-    async def _run_briefly(self, job: Job[R]) -> R:
-        """These jobs report no progress themselves, so any report comes from a long job that they are waiting for."""
+    async def _run_with_deadline(self, job: Job[R]) -> R:
+        """Run a job, and raise TimedOut if it is slow or queued behind another job.
 
-        def leave(_done: int, _total: int, _label: str) -> None:
+        Anchor jobs report no progress, so any progress report comes from a long job that blocks this one.
+        """
+
+        def abort_on_progress(_done: int, _total: int, _label: str) -> None:
             raise TimedOut("the workspace is being indexed")
 
         try:
             async with asyncio.timeout(STARTING_SECONDS + self._ctx.settings.code_deadline_ms / 1000):
-                return await run_job(replace(self._ctx, progress=leave), job)
+                return await run_job(replace(self._ctx, progress=abort_on_progress), job)
         except TimeoutError:
-            raise TimedOut("code memory did not answer in time") from None
+            raise TimedOut("code memory did not respond in time") from None

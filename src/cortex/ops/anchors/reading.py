@@ -1,4 +1,4 @@
-"""Giving the facts of an answer the state of their anchors. This follows any cache, so no cache holds a state."""
+"""Anchor states for the facts in a response. They are added after any cache lookup, so they are never cached."""
 
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, TypeVar
@@ -14,24 +14,24 @@ F = TypeVar("F", bound=Fact)
 
 
 def load_code_jobs(ctx: Context) -> "AnchorJobs":
-    """The way from the memory's operations to code memory."""
-    from cortex.ops.anchors.code_jobs import AnchorJobs  # a memory without anchors imports no code memory
+    """Load the adapter through which fact operations call code memory."""
+    from cortex.ops.anchors.code_jobs import AnchorJobs  # imported late: needed only if a fact has anchors
 
     return AnchorJobs(ctx)
 
 
 async def check_facts(ctx: Context, facts: Iterable[Fact], *, wait: bool = False) -> stored.AnchorStates:
-    """The states of these facts' anchors in the caller's tree."""
+    """Return the states of these facts' anchors in the caller's tree."""
     records = stored.collect_records(facts)
     return (await load_code_jobs(ctx).check(records, wait=wait)).by_record if records else {}
 
 
 async def attach_to_all(ctx: Context, facts: Sequence[F], *, wait: bool = False) -> list[F]:
-    """The facts with their anchors."""
+    """Return the facts with their anchor states attached."""
     states = await check_facts(ctx, facts, wait=wait)
     return [stored.attach_states(fact, states) for fact in facts] if states else list(facts)
 
 
 async def attach_anchors(ctx: Context, fact: F) -> F:
-    """The fact with its anchors."""
+    """Return the fact with its anchor states attached."""
     return stored.attach_states(fact, await check_facts(ctx, [fact])) if fact.meta else fact

@@ -1,1 +1,1 @@
-"""Calling operations on another node, as clients and devices do: their HTTP form, and ballots signed locally."""
+"""Support for calling operations on a server: their HTTP encoding, and ballots that are signed locally."""

@@ -1,4 +1,4 @@
-"""A request as HTTP has it, and an error of a node as the one that it was there."""
+"""Encoding of requests as HTTP calls, and decoding of a server's error responses."""
 
 from dataclasses import dataclass
 from functools import cache
@@ -17,7 +17,7 @@ _fields_of = cache(structs.fields)
 
 @dataclass(frozen=True)
 class HttpCall:
-    """A request for HTTP. `fields` go in the query of a GET or DELETE, else in the body."""
+    """An HTTP request. `fields` go in the query string for GET and DELETE, and in the body otherwise."""
 
     method: str
     path: str
@@ -29,60 +29,65 @@ class HttpCall:
 
 
 def to_http(operation: Operation, request: Struct) -> HttpCall:
-    """How a node is asked for `request`. Raises Invalid for what works on its own machine alone."""
-    plain = _without_defaults(request, msgspec.to_builtins(request, enc_hook=encode_custom))
+    """Encode `request` as an HTTP call. Raises Invalid if the operation has no HTTP route."""
+    plain = _drop_defaults(request, msgspec.to_builtins(request, enc_hook=encode_custom))
     fields = {name: value for name, value in plain.items() if value is not None}
-    method, _, path = _route(operation, fields).partition(" ")
+    method, _, path = _choose_route(operation, fields).partition(" ")
     for name in [name for name in fields if f"{{{name}}}" in path]:
-        path = path.replace(f"{{{name}}}", _segment(str(fields.pop(name))))
+        path = path.replace(f"{{{name}}}", _quote_segment(str(fields.pop(name))))
     return HttpCall(method, path, fields)
 
 
-def _without_defaults(value: object, plain: Any) -> Any:
-    """The `plain` form of a value without fields that have their default: an older node refuses those it lacks."""
+def _drop_defaults(value: object, plain: Any) -> Any:
+    """Remove fields that have their default from `plain`, because an older server rejects unknown fields."""
     if isinstance(value, list):
-        return list(map(_without_defaults, value, plain))
+        return list(map(_drop_defaults, value, plain))
     if not (isinstance(value, Struct) and isinstance(plain, dict)):
         return plain
     for field in _fields_of(type(value)):
-        given = getattr(value, field.name)
-        if given == (field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()):
+        field_value = getattr(value, field.name)
+        if field_value == (field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()):
             plain.pop(field.encode_name, None)
         else:
-            plain[field.encode_name] = _without_defaults(given, plain[field.encode_name])
+            plain[field.encode_name] = _drop_defaults(field_value, plain[field.encode_name])
     return plain
 
 
-def _route(operation: Operation, fields: dict[str, Any]) -> str:
+def _choose_route(operation: Operation, fields: dict[str, Any]) -> str:
     if not operation.http:
-        said = f"`cortex {operation.cli[0].usage}`" if operation.cli else operation.name
-        raise Invalid(f"{said} works on the node's own machine alone", "run it there, without a URL")
-    sends = any(field.use == "read" and fields.get(field.name) for field in file_fields.file_fields(operation.request))
-    return next((route for route in operation.http if sends and route.startswith("POST ")), operation.http[0])
+        name = f"`cortex {operation.cli[0].usage}`" if operation.cli else operation.name
+        raise Invalid(f"{name} cannot run over the network", "run it on the server's machine, without a URL")
+    has_upload = any(
+        field.use == "read" and fields.get(field.name) for field in file_fields.file_fields(operation.request)
+    )
+    return next((route for route in operation.http if has_upload and route.startswith("POST ")), operation.http[0])
 
 
-def _segment(value: str) -> str:
-    """A value as one segment of a path: dots alone would lead elsewhere."""
+def _quote_segment(value: str) -> str:
+    """Quote a value as one path segment. "." and ".." are escaped, because they would change the path."""
     return value.replace(".", "%2E") if value in {".", ".."} else quote(value, safe="")
 
 
 def query(fields: dict[str, Any]) -> list[tuple[str, str]]:
-    """Fields as a query has them, a list as its name again and again."""
-    lists = {name: given if isinstance(given, list) else [given] for name, given in fields.items()}
-    return [(name, _text(value)) for name, values in lists.items() for value in values]
+    """Encode fields as query parameters, repeating the name for each item of a list."""
+    lists = {name: items if isinstance(items, list) else [items] for name, items in fields.items()}
+    return [(name, _encode_value(value)) for name, values in lists.items() for value in values]
 
 
-def _text(value: object) -> str:
+def _encode_value(value: object) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value).decode()
 
 
 def error_of(body: bytes, place: str) -> CortexError:
-    """The error that a node answered with. What is none of ours is said to come from something else at `place`."""
+    """Decode a server's error response. If it is not a Cortex error, return Unavailable, naming `place`."""
     try:
         problem = msgspec.json.decode(body, type=_Problem)
         return BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
     except (msgspec.DecodeError, UnicodeDecodeError, KeyError):
-        return Unavailable(f"{place} answers, and not as a Cortex of this version does", "see what runs there")
+        return Unavailable(
+            f"unexpected response from {place}: it is not a Cortex server of this version",
+            "check what runs at that address",
+        )
 
 
 class _Problem(Struct):

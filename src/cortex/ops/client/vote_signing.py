@@ -1,4 +1,4 @@
-"""Votes of agents whose private keys are on this machine: signed here, so that the node never knows the keys."""
+"""Local signing of votes for agents whose private keys are on this machine, so the server never sees the keys."""
 
 import asyncio
 import os
@@ -31,53 +31,53 @@ from cortex.votes.receipts.receipt import AgentReceipt
 
 @dataclass(frozen=True)
 class LocalSigner:
-    """Where keys lie here, as whom this machine works, and the node that is asked."""
+    """The home folder that holds the signing keys, the default agent, and a function that calls the server."""
 
     home: Path
     agent: str | None
     call: Callable[[Request[Any]], Awaitable[Any]]
 
     async def origin(self) -> str | None:
-        """The votes log of the node; None where it has none yet."""
+        """Return the origin of the server's votes log, or None if it has no such log yet."""
         origin: str | None = (await self.call(ListAgents(limit=1))).origin
         return origin
 
 
-async def cast(here: LocalSigner, request: CastVote) -> CountedVote | None:
-    """Cast a vote with a key of this machine; None where there is none for its agent, so that the node signs."""
+async def cast(local: LocalSigner, request: CastVote) -> CountedVote | None:
+    """Cast a vote with a local signing key. Return None if the agent has none, so that the server signs instead."""
     if request.key is not None:
         key = await asyncio.to_thread(vote_checker.key_from_file, request.key, request.agent)
-        origin, keys = await here.origin(), {key.name: key}
+        origin, keys = await local.origin(), {key.name: key}
         request = structs.replace(request, key=None, agent=key.name)
     else:
-        origin, keys = await _keys(here, [request])
+        origin, keys = await _find_local_keys(local, [request])
     if origin is None:
         return None
-    signed = await _signed(here, origin, request, keys)
-    return await keep_receipt(here, await here.call(signed), signed)
+    signed = await _sign_vote(local, origin, request, keys)
+    return await keep_receipt(local, await local.call(signed), signed)
 
 
-async def cast_batch(here: LocalSigner, request: CastVotes) -> CountedVotes | None:
-    """As `cast`, of several votes: those of agents without a key here are signed by the node."""
-    origin, keys = await _keys(here, request.votes)
+async def cast_batch(local: LocalSigner, request: CastVotes) -> CountedVotes | None:
+    """Cast several votes, like `cast`. The server signs for the agents that have no local key."""
+    origin, keys = await _find_local_keys(local, request.votes)
     if origin is None:
         return None
-    signed = [await _signed(here, origin, vote, keys) for vote in request.votes]
-    counted: CountedVotes = await here.call(CastVotes(votes=signed))
-    return CountedVotes(votes=[await keep_receipt(here, *pair) for pair in zip(counted.votes, signed, strict=True)])
+    signed = [await _sign_vote(local, origin, vote, keys) for vote in request.votes]
+    counted: CountedVotes = await local.call(CastVotes(votes=signed))
+    return CountedVotes(votes=[await keep_receipt(local, *pair) for pair in zip(counted.votes, signed, strict=True)])
 
 
-async def _keys(here: LocalSigner, asked: Sequence[NewVote]) -> tuple[str | None, dict[str, EventSigner]]:
-    """The keys that agents of these votes have for themselves on this machine, for the log that is named."""
-    names = {name for vote in asked if vote.ballot is None and (name := vote.agent or here.agent) is not None}
-    if not names or await asyncio.to_thread(files.stat_or_none, here.home / "agents") is None:
+async def _find_local_keys(local: LocalSigner, votes: Sequence[NewVote]) -> tuple[str | None, dict[str, EventSigner]]:
+    """Return the origin of the votes log and the local signing keys of these votes' agents."""
+    names = {name for vote in votes if vote.ballot is None and (name := vote.agent or local.agent) is not None}
+    if not names or await asyncio.to_thread(files.stat_or_none, local.home / "agents") is None:
         return None, {}
-    origin = await here.origin()
-    return origin, {} if origin is None else await asyncio.to_thread(load_keys, here.home, origin, names)
+    origin = await local.origin()
+    return origin, {} if origin is None else await asyncio.to_thread(load_keys, local.home, origin, names)
 
 
 def load_keys(home: Path, origin: str, names: set[str]) -> dict[str, EventSigner]:
-    """The keys that these agents have for themselves on this machine."""
+    """Load the signing keys that these agents have on this machine."""
     places = {name: agent_keys.agent_path(home, origin, name) for name in names}
     return {
         name: signer(agent_keys.load(place, name, origin), "agent", place)
@@ -86,21 +86,21 @@ def load_keys(home: Path, origin: str, names: set[str]) -> dict[str, EventSigner
     }
 
 
-async def _signed(here: LocalSigner, origin: str, vote: Any, keys: dict[str, EventSigner]) -> Any:
-    """The vote with its ballot, signed; as it is where no key for it is here."""
-    key = keys.get(vote.agent or here.agent or "")
+async def _sign_vote(local: LocalSigner, origin: str, vote: Any, keys: dict[str, EventSigner]) -> Any:
+    """Add a signed ballot to the vote. Return it unchanged if it has a ballot or its agent has no local key."""
+    key = keys.get(vote.agent or local.agent or "")
     if key is None or vote.ballot is not None:
         return vote
-    if (earlier := await asyncio.to_thread(repeat_ballot, here.home, origin, key.name, vote)) is not None:
+    if (earlier := await asyncio.to_thread(repeat_ballot, local.home, origin, key.name, vote)) is not None:
         return earlier
-    shown: FactView = await here.call(ShowFact(id=vote.id))
+    shown: FactView = await local.call(ShowFact(id=vote.id))
     _check_digest(shown)
     return sign_ballot(vote, key, origin, shown.id, shown.entry.digest, shown.actor)
 
 
 def repeat_ballot(home: Path, origin: str, name: str, vote: NewVote) -> NewVote | None:
-    """The vote with the ballot that it had before under its vote_id, so that it counts once; None if it is new."""
-    before = _before(home, origin, name, vote)
+    """Attach the ballot used earlier with this vote_id, so that a retry counts once. Return None for a new vote."""
+    before = _find_earlier_receipt(home, origin, name, vote)
     if before is None:
         return None
     return structs.replace(
@@ -109,7 +109,7 @@ def repeat_ballot(home: Path, origin: str, name: str, vote: NewVote) -> NewVote 
 
 
 def sign_ballot(vote: NewVote, key: EventSigner, origin: str, fact_id: str, digest: str, author: str) -> NewVote:
-    """The vote with a new ballot for the votes log `origin`, on the text with this digest."""
+    """Attach a new signed ballot for the votes log `origin`. The ballot covers the fact text with this digest."""
     salt_bytes = os.urandom(16) if vote.reason is not None else None
     at = times.now()
     event = Ballot(
@@ -136,39 +136,39 @@ def sign_ballot(vote: NewVote, key: EventSigner, origin: str, fact_id: str, dige
     )
 
 
-def _before(home: Path, origin: str, name: str, vote: NewVote) -> AgentReceipt | None:
-    """The receipt of the same vote, where it was cast before under its vote_id."""
+def _find_earlier_receipt(home: Path, origin: str, name: str, vote: NewVote) -> AgentReceipt | None:
+    """Return the receipt of an identical earlier vote with the same vote_id, if there is one."""
     if vote.vote_id is None:
         return None
-    found = receipt_file.latest(agent_keys.receipts_path(home, origin, name), vote.vote_id).get(vote.vote_id)
-    if found is None or not str(found.ballot["fact"]).endswith(vote.id) or found.ballot["vote"] != vote.vote:
+    receipt = receipt_file.latest(agent_keys.receipts_path(home, origin, name), vote.vote_id).get(vote.vote_id)
+    if receipt is None or not str(receipt.ballot["fact"]).endswith(vote.id) or receipt.ballot["vote"] != vote.vote:
         return None
-    return found if (found.reason or None) == vote.reason else None
+    return receipt if (receipt.reason or None) == vote.reason else None
 
 
 def _check_digest(shown: FactView) -> None:
-    """Raise Corrupt where the node shows another text than the one that a signature would be for."""
+    """Raise Corrupt if the fact text from the server does not match the digest that would be signed."""
     if fact_digest(bytes.fromhex(shown.entry.salt), fields.as_stored(shown).values()).hex() != shown.entry.digest:
         raise Corrupt(
-            f"the node shows a text of fact {shown.id} that is not the one in its ledger",
-            "do not vote on it, and have `cortex ledger verify` run there",
+            f"the server's text of fact {shown.id} does not match its ledger",
+            "do not vote on it, and run `cortex ledger verify` on the server",
         )
 
 
-async def keep_receipt(here: LocalSigner, counted: CountedVote, signed: NewVote) -> CountedVote:
-    """The answer to a vote; where it was signed here, its receipt is kept here too, with the log's word and proof."""
+async def keep_receipt(local: LocalSigner, counted: CountedVote, signed: NewVote) -> CountedVote:
+    """Save the receipt of a locally signed vote, with the log's promise and proof. Return the vote's result."""
     if signed.ballot is None or counted.queued:
         return counted
     try:
-        proof = await here.call(ProveVote(vote=counted.vote_id, text=False))
+        proof = await local.call(ProveVote(vote=counted.vote_id, text=False))
         receipt = AgentReceipt.of_leaf(proof.leaf.encode(), promise=counted.promise, proof=proof.proof)
         salt = None if signed.salt is None else bytes.fromhex(signed.salt)
-        place = agent_keys.receipts_path(here.home, counted.origin, counted.agent)
+        place = agent_keys.receipts_path(local.home, counted.origin, counted.agent)
         await asyncio.to_thread(
             ballots.keep_receipt, place, receipt.explained(signed.reason, salt), again=counted.repeated
         )
     except CortexError as error:
-        # The vote is in the ledger: that its receipt could not be kept is for the agent to know, and no failure of it.
-        notes = [*counted.notes, f"the receipt could not be kept: {error.message}"]
+        # The vote is already in the log, so failing to save its receipt is only a note, not an error.
+        notes = [*counted.notes, f"cannot save the receipt: {error.message}"]
         return structs.replace(counted, notes=notes)
     return counted

@@ -9,9 +9,11 @@ from cortex.ops.operation import Cli, Request, operation
 
 
 class PeerCheck(Struct, frozen=True, kw_only=True):
-    """The comparison with one peer. `buckets` counts the differing digests, `facts` has the first ids behind them.
+    """The comparison with one peer.
 
-    `different` means other facts from the same entries, `syncing` that the entries kept changing during the check.
+    `buckets` counts the groups of facts whose digests differ, and `facts` lists the first differing ids. The state
+    `different` means that the same ledger entries produced different facts. `syncing` means that the entries kept
+    changing during the check.
     """
 
     node: str
@@ -23,14 +25,14 @@ class PeerCheck(Struct, frozen=True, kw_only=True):
 
 
 class ClusterCheck(Struct, frozen=True, kw_only=True):
-    """`ok` says that every peer has the same facts."""
+    """The result of the comparison. `ok` is true if every peer has the same facts."""
 
     ok: bool
     peers: list[PeerCheck]
 
     @property
     def exit_code(self) -> int:
-        """0; 1 where a peer differs, 3 where one could not be compared."""
+        """0 if all peers match, 1 if a peer differs, 3 if a peer could not be compared."""
         if any(peer.state in {"different", "forked"} for peer in self.peers):
             return 1
         return 0 if self.ok else 3
@@ -51,7 +53,7 @@ class CheckCluster(Request[ClusterCheck], frozen=True, kw_only=True):
 )
 async def check_cluster(ctx: Context, request: CheckCluster) -> ClusterCheck:
     """Sync, then compare all facts with the other members or the hub."""
-    from cortex.ops.cluster import peer_probes  # a single node never loads the exchange
+    from cortex.ops.cluster import peer_probes  # imported late: a standalone server never needs it
 
-    peers = [PeerCheck(node=name, **found) for name, found in sorted((await peer_probes.compare_facts(ctx)).items())]
+    peers = [PeerCheck(node=name, **result) for name, result in sorted((await peer_probes.compare_facts(ctx)).items())]
     return ClusterCheck(ok=all(peer.state == "equal" for peer in peers), peers=peers)

@@ -1,4 +1,4 @@
-"""Listing the changes that lost against concurrent ones on another node, and settling them."""
+"""Operations that list and resolve conflicts between concurrent changes on different nodes."""
 
 from typing import Annotated, Any, ClassVar, Literal
 
@@ -22,9 +22,9 @@ Choice = Literal["kept", "other"]
 
 
 class ConflictSide(Struct, frozen=True, kw_only=True):
-    """One of two competing revisions. If it was retracted, `origin`, `actor` and `at` are those of the retraction.
+    """One of two competing revisions. If it was retracted, `origin`, `actor` and `at` describe the retraction.
 
-    `fields` are those besides the content in which the two differ.
+    `fields` holds the fields, other than the content, in which the two revisions differ.
     """
 
     rev: str
@@ -38,7 +38,7 @@ class ConflictSide(Struct, frozen=True, kw_only=True):
 
 
 class FactConflict(Struct, frozen=True, kw_only=True):
-    """`kept` is the fact's newest revision on every node, `other` the change that lost."""
+    """A conflict. `kept` is the fact's newest revision on every node, and `other` is the change that lost."""
 
     fact_id: str
     project: str
@@ -49,7 +49,7 @@ class FactConflict(Struct, frozen=True, kw_only=True):
 
 
 class ConflictList(Struct, frozen=True, kw_only=True):
-    """A page of conflicts, newest first. `open` counts the unsettled ones of all pages."""
+    """A page of conflicts, newest first. `open` counts the unresolved conflicts on all pages."""
 
     conflicts: list[FactConflict]
     open: int
@@ -59,9 +59,11 @@ class ConflictList(Struct, frozen=True, kw_only=True):
 class ListConflicts(Request[ConflictList], frozen=True, kw_only=True):
     """List conflicts."""
 
-    settled: Annotated[bool, Meta(description="Also the settled ones.")] = False
+    settled: Annotated[bool, Meta(description="Include resolved conflicts.")] = False
     limit: fields.Limit = limits.PAGE_DEFAULT
-    cursor: Annotated[str, fields.pattern("[0-9a-f-]{38,46}", "a cursor", "`next` of the page before.")] | None = None
+    cursor: (
+        Annotated[str, fields.pattern("[0-9a-f-]{38,46}", "a cursor", "The `next` value of the previous page.")] | None
+    ) = None
 
 
 @operation(
@@ -137,22 +139,25 @@ def _read_side(tx: Tx, rev: str, fact: Fact, differing: list[str]) -> ConflictSi
 
 
 class SettledConflict(Struct, frozen=True, kw_only=True):
-    """The fact as it is now, and how many of its conflicts were settled."""
+    """The fact after the change, and the number of conflicts that were resolved."""
 
     fact: Fact
     settled: int
 
 
 class SettleConflict(Request[SettledConflict], frozen=True, kw_only=True):
-    """Settle a conflict."""
+    """Resolve a conflict."""
 
     id: fields.FactId
-    keep: Annotated[Choice, Meta(description="kept: leave the fact as it is. other: make the losing change after all.")]
-    other: Annotated[str, Meta(description="`rev` of the losing side, if there are several.", max_length=64)] | None = (
-        None
-    )
+    keep: Annotated[
+        Choice,
+        Meta(description="The side to keep: `kept` leaves the fact as it is, `other` applies the losing change."),
+    ]
+    other: (
+        Annotated[str, Meta(description="The `rev` of the losing side, if there are several.", max_length=64)] | None
+    ) = None
     kept: (
-        Annotated[str, Meta(description="Only if this is still the `rev` of the kept side.", max_length=64)] | None
+        Annotated[str, Meta(description="Fail unless the winning side still has this `rev`.", max_length=64)] | None
     ) = None
 
 
@@ -168,7 +173,7 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
     def apply(self, tx: Tx, log: LogAppender) -> SettledConflict:
         losers = self._find_losers(tx)
         if self.choice.keep == "other":
-            self._repeat_change(tx, log, losers[0])
+            self._apply_losing_change(tx, log, losers[0])
         fact = lookup.current(tx, self.fact_id)
         newest: Any = tx.execute(
             f"SELECT r.salt, {lookup.SAID} FROM revision AS r WHERE r.id = ?", (lookup.row_of(tx, fact),)
@@ -188,7 +193,9 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
         if not losers or newest is None:
             raise NotFound(f"fact {self.fact_id} has no such open conflict", "`cortex cluster conflicts` lists them")
         if self.choice.kept not in {None, newest}:
-            raise RevisionConflict(f"fact {self.fact_id} has changed meanwhile", "read the conflict again")
+            raise RevisionConflict(
+                f"fact {self.fact_id} has changed since you read the conflict", "read the conflict again"
+            )
         if self.choice.keep == "other" and len(losers) > 1:
             raise Conflict(
                 f"fact {self.fact_id} has {len(losers)} open conflicts",
@@ -196,7 +203,7 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
             )
         return losers
 
-    def _repeat_change(self, tx: Tx, log: LogAppender, rev: str) -> None:
+    def _apply_losing_change(self, tx: Tx, log: LogAppender, rev: str) -> None:
         loser = _read_revision(tx, rev)
         if _read_side(tx, rev, loser, []).retracted:
             facts.retract(tx, log, self.fact_id, None)
@@ -228,7 +235,7 @@ class ConflictSettled(Command[SettledConflict], frozen=True, kw_only=True, tag="
     example={"id": "4f3a9c2e", "keep": "other"},
 )
 async def settle_conflict(ctx: Context, request: SettleConflict) -> SettledConflict:
-    """Settle a fact's conflict on all nodes by choosing one side. Both texts stay in its history."""
+    """Resolve a conflict on all nodes by choosing one side. Both texts stay in the fact's history."""
     fact_id = await ctx.database.read(lambda tx: lookup.resolve(tx, request.id, ctx.reach))
     return await ctx.journal.commit(
         ConflictSettled(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, choice=request, salt=ctx.new_salt())

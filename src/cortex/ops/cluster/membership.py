@@ -1,4 +1,4 @@
-"""The operations that found a cluster, and let nodes join and leave it."""
+"""The operations that create a cluster and let nodes join and leave it."""
 
 from typing import Annotated, Protocol
 
@@ -20,36 +20,42 @@ _Host = Annotated[
     str, pattern(r"(?:[A-Za-z0-9][A-Za-z0-9.-]{0,252}|[0-9A-Fa-f:]{2,45})", "a host name or an address, without a port")
 ]
 _Port = Annotated[int, Meta(ge=1, le=65_535)]
-NodeId = Annotated[_Name | None, Meta(description="This node's name in the cluster; else a random one.")]
+NodeId = Annotated[_Name | None, Meta(description="This node's name in the cluster. Default: a random name.")]
 Region = Annotated[_Name | None, Meta(description="A label for where this node runs, shown in the status.")]
-MemberPort = Annotated[_Port | None, Meta(description="The port for other members; else 8485, or a free one.")]
-EtcdPort = Annotated[_Port | None, Meta(description="The port for etcd's peers; else 8486, or a free one.")]
+MemberPort = Annotated[_Port | None, Meta(description="The port for other members. Default: 8485, or a free port.")]
+EtcdPort = Annotated[_Port | None, Meta(description="The port for etcd's peers. Default: 8486, or a free port.")]
 TokenSeconds = Annotated[int, Meta(description="Seconds until the token expires.", ge=1, le=TOKEN_SECONDS_MAX)]
 
 
 class InitCluster(Request[JoinToken], frozen=True, kw_only=True):
-    """Found a cluster."""
+    """Create a cluster."""
 
     node_id: NodeId = None
-    size: Annotated[int, Meta(description="How many members start together: 1, 3 or 5.")] = 3
-    advertise: Annotated[_Host | None, Meta(description="Where members reach this node; else serve.host.")] = None
+    size: Annotated[int, Meta(description="Number of initial members: 1, 3 or 5.")] = 3
+    advertise: Annotated[
+        _Host | None, Meta(description="This node's address for other members. Default: serve.host.")
+    ] = None
     region: Region = None
     member_port: MemberPort = None
     etcd_port: EtcdPort = None
     ttl: TokenSeconds = TOKEN_SECONDS
-    ca_cert: Annotated[KeyPath | None, Meta(description="Your own CA, as PEM, to sign the cluster's.")] = None
-    ca_key: Annotated[KeyPath | None, Meta(description="Its private key, which is used once and not copied.")] = None
+    ca_cert: Annotated[KeyPath | None, Meta(description="Your own CA certificate (PEM), to sign the cluster's CA.")] = (
+        None
+    )
+    ca_key: Annotated[KeyPath | None, Meta(description="That CA's private key. It is used once and not copied.")] = None
 
     def check(self) -> None:
         if self.size not in {1, 3, 5}:
-            hint = "give 1, 3 or 5; two nodes share facts without etcd by `cortex hub set`"
+            hint = "pass 1, 3 or 5; to share facts between two nodes without etcd, use `cortex hub set`"
             raise Invalid(f"a cluster cannot start with {self.size} members", hint)
         if (self.ca_cert is None) != (self.ca_key is None):
-            raise Invalid("a certificate authority is a certificate and its key", "give --ca-cert and --ca-key")
+            raise Invalid(
+                "a certificate authority needs both a certificate and its key", "pass both --ca-cert and --ca-key"
+            )
 
 
 class CreateJoinToken(Request[JoinToken], frozen=True, kw_only=True):
-    """Make a join token."""
+    """Create a join token."""
 
     ttl: TokenSeconds = TOKEN_SECONDS
 
@@ -60,16 +66,17 @@ class JoinCluster(Request[MembershipChange], frozen=True, kw_only=True):
     node_id: NodeId = None
     peers: Annotated[
         list[Annotated[str, Meta(min_length=1, max_length=1_000)]],
-        Meta(description="HOST:PORT of a member that serves; the join waits for it.", max_length=PEERS_MAX),
+        Meta(description="HOST:PORT of a member. The join waits until that member is running.", max_length=PEERS_MAX),
     ] = []
-    token: Annotated[str | None, Meta(description="The join token; else CORTEX_CLUSTER_TOKEN.")] = None
+    token: Annotated[str | None, Meta(description="The join token. Default: CORTEX_CLUSTER_TOKEN.")] = None
     advertise: Annotated[
-        _Host | None, Meta(description="Where members reach this node; else its address on the way to them.")
+        _Host | None,
+        Meta(description="This node's address for other members. Default: the local address used to reach them."),
     ] = None
     region: Region = None
     member_port: MemberPort = None
     etcd_port: EtcdPort = None
-    discard_votes: Annotated[bool, Meta(description="Replace this file's own votes and agents by the cluster's.")] = (
+    discard_votes: Annotated[bool, Meta(description="Replace this database's votes and agents with the cluster's.")] = (
         False
     )
 
@@ -77,12 +84,14 @@ class JoinCluster(Request[MembershipChange], frozen=True, kw_only=True):
 class LeaveCluster(Request[MembershipChange], frozen=True, kw_only=True):
     """Leave a cluster, or remove a member."""
 
-    node_id: Annotated[_Name | None, Meta(description="The member to remove; else this node.")] = None
-    force: Annotated[bool, Meta(description="Leave without asking the others, when their majority is lost.")] = False
+    node_id: Annotated[_Name | None, Meta(description="The member to remove. Default: this node.")] = None
+    force: Annotated[
+        bool, Meta(description="Leave without the other members' consent, if the cluster has lost its majority.")
+    ] = False
 
 
 class MembershipCommands(Protocol):
-    """The work behind these operations, which lies in a higher layer."""
+    """The implementation of these operations, which a higher layer provides."""
 
     async def init_cluster(self, ctx: Context, request: InitCluster) -> JoinToken: ...
 
@@ -111,9 +120,9 @@ def load_commands(ctx: Context) -> MembershipCommands:
     secret=True,
 )
 async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
-    """Found a cluster on this file, and print the token for the other founding members.
+    """Create a cluster and print the token for its first members.
 
-    The file's facts, votes, agents and API keys become the cluster's.
+    The facts, votes, agents and API keys in this database become the cluster's.
     """
     return await load_commands(ctx).init_cluster(ctx, request)
 
@@ -130,7 +139,7 @@ async def init_cluster(ctx: Context, request: InitCluster) -> JoinToken:
     secret=True,
 )
 async def create_token(ctx: Context, request: CreateJoinToken) -> JoinToken:
-    """Make a token with which one node can join."""
+    """Create a token that lets one node join the cluster."""
     await _require_member(ctx)
     return load_commands(ctx).create_token(ctx, request)
 
@@ -152,11 +161,11 @@ async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
     """
     token = request.token or ctx.settings.cluster_token
     if not token:
-        where = request.peers[0][:80] if request.peers else "a member"
+        member = request.peers[0][:80] if request.peers else "a member"
         raise Invalid(
             "joining needs a token",
-            f"run `cortex cluster token` on {where} (`cortex cluster init` if it has no cluster yet),"
-            " and give what it prints as --token or CORTEX_CLUSTER_TOKEN",
+            f"run `cortex cluster token` on {member} (`cortex cluster init` if it has no cluster yet), and pass the "
+            "token as --token or CORTEX_CLUSTER_TOKEN",
         )
     return await load_commands(ctx).join_cluster(ctx, request, token)
 
@@ -173,9 +182,9 @@ async def join_cluster(ctx: Context, request: JoinCluster) -> MembershipChange:
     slow=True,
 )
 async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange:
-    """Take this node out of its cluster, or remove another member.
+    """Remove this node, or another member, from the cluster.
 
-    A node that leaves keeps its facts and votes, and goes on as a single node.
+    A node that leaves keeps its facts and votes, and continues as a standalone server.
     """
     await _require_member(ctx)
     return await load_commands(ctx).leave_cluster(ctx, request)
@@ -184,4 +193,4 @@ async def leave_cluster(ctx: Context, request: LeaveCluster) -> MembershipChange
 async def _require_member(ctx: Context) -> None:
     cluster = await ctx.database.read(lambda tx: value(tx, "SELECT cluster FROM member"))
     if cluster is None and not ctx.settings.roster_path.exists():
-        raise Conflict("this node is not in a cluster", "`cortex cluster init` founds one and prints its token")
+        raise Conflict("this node is not in a cluster", "`cortex cluster init` creates one and prints its token")

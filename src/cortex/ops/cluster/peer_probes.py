@@ -1,4 +1,4 @@
-"""Asking peers for digests and hashes: which facts differ, and where two histories of a log part."""
+"""Comparison of digests and hashes with peers, to find differing facts and the point where a log forked."""
 
 from functools import partial
 from typing import Any
@@ -16,8 +16,8 @@ FACTS_NAMED = 20
 _Answers = dict[str, ProbeAnswer | CortexError]
 
 
-async def _ask(ctx: Context, probe: Probe) -> tuple[ProbeAnswer, _Answers]:
-    """Answer a probe here, and ask each peer for its answer."""
+async def _probe_peers(ctx: Context, probe: Probe) -> tuple[ProbeAnswer, _Answers]:
+    """Run a probe locally and on each peer."""
     replies = await ctx.sync.ask_peers(SyncMessage(node="", at=ctx.now(), probe=probe))
     if not replies:
         raise Unavailable(
@@ -33,30 +33,30 @@ def _check_reply(name: str, reply: SyncMessage | CortexError, probe: Probe) -> P
         return reply
     answer = reply.probe_answer
     if answer is None or (len(answer.digests), len(answer.hashes)) != (BUCKETS * probe.digests, len(probe.indexes)):
-        return Unavailable(f"{name} did not answer what was asked", "upgrade that node")
+        return Unavailable(f"{name} sent an incomplete response to the comparison request", "upgrade that node")
     return answer
 
 
-async def _ask_one(ctx: Context, name: str, probe: Probe) -> tuple[ProbeAnswer, ProbeAnswer]:
-    own, answers = await _ask(ctx, probe)
-    theirs = answers.get(name) or Unavailable(f"{name} has left meanwhile", "try again")
+async def _probe_peer(ctx: Context, name: str, probe: Probe) -> tuple[ProbeAnswer, ProbeAnswer]:
+    own, answers = await _probe_peers(ctx, probe)
+    theirs = answers.get(name) or Unavailable(f"{name} left during the comparison", "try again")
     if isinstance(theirs, CortexError):
         raise theirs
     return own, theirs
 
 
 async def compare_facts(ctx: Context) -> dict[str, dict[str, Any]]:
-    """The fields of a PeerCheck for each peer."""
+    """Return the fields of a PeerCheck for each peer."""
     results: dict[str, dict[str, Any]] = {}
     for _ in range(CHECK_ATTEMPTS):
         rounds = await ctx.sync.sync_now(ctx.progress)
-        own, answers = await _ask(ctx, Probe(digests=True))
+        own, answers = await _probe_peers(ctx, Probe(digests=True))
         for name, theirs in answers.items():
             if name not in results or results[name]["state"] == "syncing":
                 results[name] = await _compare_peer(ctx, name, own, theirs)
                 if isinstance(failure := rounds.get(name), CortexError):
                     results[name].setdefault("error", failure.message)
-        if all(found["state"] != "syncing" for found in results.values()):
+        if all(result["state"] != "syncing" for result in results.values()):
             break
     return results
 
@@ -71,28 +71,28 @@ async def _compare_peer(ctx: Context, name: str, own: ProbeAnswer, theirs: Probe
         return {"state": "equal"}
     if own.have != theirs.have:
         return {"state": "syncing", "buckets": len(differing)}
-    own, theirs = await _ask_one(ctx, name, Probe(buckets=differing[:BUCKETS_OPENED]))
+    own, theirs = await _probe_peer(ctx, name, Probe(buckets=differing[:BUCKETS_OPENED]))
     facts = sorted({fact_id for fact_id, _ in own.facts.items() ^ theirs.facts.items()})
     return {"state": "different", "buckets": len(differing), "facts": facts[:FACTS_NAMED]}
 
 
 async def _find_forks(ctx: Context, name: str, own: ProbeAnswer, theirs: ProbeAnswer) -> dict[str, int]:
-    """The origins of which a peer holds another history, each with the number of entries in common."""
+    """Find the logs whose history differs on a peer. Map each origin to the number of entries in common."""
     forks = {}
     for origin, head in own.have.items():
         if theirs.have.get(origin, head) != head:
             size = min(heads.parse_size(head), heads.parse_size(theirs.have[origin]))
-            if (common := await _count_common(ctx, name, origin, size)) < size:
+            if (common := await _count_common_entries(ctx, name, origin, size)) < size:
                 forks[origin] = common
     return forks
 
 
-async def _count_common(ctx: Context, name: str, origin: str, size: int) -> int:
-    """Search for the first entry that differs. Each hash covers all entries before it."""
+async def _count_common_entries(ctx: Context, name: str, origin: str, size: int) -> int:
+    """Count the entries before the first difference. Each hash covers all earlier entries, so a search works."""
     low, high = 0, size
     while low < high:
         indexes = list(range(high - 1, low - 1, -((high - low) // PROBED_HASHES_MAX + 1)))
-        own, theirs = await _ask_one(ctx, name, Probe(origin=origin, indexes=indexes))
+        own, theirs = await _probe_peer(ctx, name, Probe(origin=origin, indexes=indexes))
         for idx, ours, other in zip(indexes, own.hashes, theirs.hashes, strict=True):
             if ours == other:
                 low = idx + 1
@@ -102,9 +102,12 @@ async def _count_common(ctx: Context, name: str, origin: str, size: int) -> int:
 
 
 async def find_forks_to_give_up(ctx: Context) -> dict[str, int]:
-    """The forked origins, each with the number of entries in common. Raises Conflict on the majority's side."""
+    """Find the forked logs that this node must give up, each with the number of entries in common.
+
+    Raises Conflict if this node has the majority's history.
+    """
     await ctx.sync.sync_now(ctx.progress)
-    own, answers = await _ask(ctx, Probe())
+    own, answers = await _probe_peers(ctx, Probe())
     errors = [answer for answer in answers.values() if isinstance(answer, CortexError)]
     if len(errors) == len(answers):
         raise errors[0]
@@ -113,9 +116,12 @@ async def find_forks_to_give_up(ctx: Context) -> dict[str, int]:
     for name, theirs in reached.items():
         for origin, common in (await _find_forks(ctx, name, own, theirs)).items():
             forks.setdefault(origin, {})[name] = common
-    # This node counts for its own side. With a tie either side may give way.
+    # This node counts towards its own side. In a tie, either side may give up its history.
     lost = {origin: min(by.values()) for origin, by in forks.items() if 2 * len(by) > len(reached)}
     if forks and not lost:
         others = ", ".join(sorted({name for by in forks.values() for name in by}))
-        raise Conflict("most nodes hold the same history as this one", f"run `cortex cluster rejoin` on {others}")
+        raise Conflict(
+            "nothing to rejoin: most nodes have the same history as this one",
+            f"run `cortex cluster rejoin` on {others}",
+        )
     return lost

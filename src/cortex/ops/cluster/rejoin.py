@@ -1,4 +1,4 @@
-"""The operation that ends a fork: a copy of a file, with its key, was written to as if it were the original."""
+"""The operation that repairs a fork, which arises when a database is copied with its key and both are written to."""
 
 import asyncio
 from functools import partial
@@ -12,7 +12,7 @@ from cortex.ops.operation import Cli, Request, operation
 
 
 class RejoinedLog(Struct, frozen=True, kw_only=True):
-    """A forked origin, how many entries both histories share, and how many were stored again."""
+    """A forked log, the number of entries that both histories share, and the number that were stored again."""
 
     origin: str
     common: int
@@ -20,7 +20,7 @@ class RejoinedLog(Struct, frozen=True, kw_only=True):
 
 
 class Rejoined(Struct, frozen=True, kw_only=True):
-    """The forks that were ended, if any."""
+    """The forks that were repaired, if any."""
 
     logs: list[RejoinedLog]
     notes: list[str] = []
@@ -42,14 +42,18 @@ class RejoinCluster(Request[Rejoined], frozen=True, kw_only=True):
     slow=True,
 )
 async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
-    """End a SPLIT_VIEW: take the peers' history, and store again what only this file has."""
-    from cortex.memory.replication.rejoin import rejoin_log  # a single node never loads the exchange
-    from cortex.ops.cluster import peer_probes  # as above
+    """Repair a forked ledger (SPLIT_VIEW).
+
+    Adopts the peers' history, then stores again the changes that only this database has.
+    """
+    from cortex.memory.replication.rejoin import rejoin_log  # imported late: only clusters need it
+    from cortex.ops.cluster import peer_probes
 
     logs, notes = [], []
     for origin, common in (await peer_probes.find_forks_to_give_up(ctx)).items():
         forget = partial(verified_state.update, ctx.settings.home, ctx.database.path, partial(_drop_log, origin))
-        # Before, in case of a crash; and after, in case a verification ran meanwhile.
+        # Clear the verified state before the write in case of a crash, and afterwards in case a verification ran in
+        # between.
         await asyncio.to_thread(forget)
         count = await ctx.database.write(
             partial(rejoin_log, origin=origin, common=common, key=ctx.node_key, at=ctx.now(), actor=ctx.caller.actor)
@@ -59,7 +63,7 @@ async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
         logs.append(RejoinedLog(origin=origin, common=common, stored_again=count))
     for name, outcome in (await ctx.sync.sync_now(ctx.progress)).items():
         if isinstance(outcome, CortexError):
-            notes.append(f"not yet in step with {name}: {outcome.message}")
+            notes.append(f"not yet in sync with {name}: {outcome.message}")
     return Rejoined(logs=logs, notes=notes)
 
 

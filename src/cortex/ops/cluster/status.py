@@ -14,11 +14,11 @@ from cortex.votes import log as votes_log
 
 
 class ReadClusterStatus(Request[ClusterStatus], frozen=True, kw_only=True):
-    """Ask for the state of the cluster."""
+    """Get the status of the cluster."""
 
 
 class ListClusterNodes(Request[ClusterNodes], frozen=True, kw_only=True):
-    """Ask for the members."""
+    """List the members of the cluster."""
 
 
 @operation(
@@ -33,7 +33,7 @@ async def show_status(ctx: Context, request: ReadClusterStatus) -> ClusterStatus
     """Show the cluster's members, leader and lag, and whether votes work."""
     status = await read_status(ctx)
     if ctx.caller.grant.key is not None and await ctx.database.read(is_removed):
-        # The key may have been revoked since, so it learns nothing but the removal.
+        # A removed member no longer hears of revoked API keys, so it reveals only that it was removed.
         return ClusterStatus(state="removed", summary=MemberRemoved().message)
     return status
 
@@ -52,17 +52,19 @@ async def list_nodes(ctx: Context, request: ListClusterNodes) -> ClusterNodes:
 
 
 async def read_status(ctx: Context) -> ClusterStatus:
-    """The status from the running member, in this process or another; else what the file records."""
+    """Get the status from the running member, in any process. If none is running, read it from the database."""
     if ctx.cluster is not None:
         return await ctx.cluster.refresh_status()
     stored = await ctx.database.read(read_stored_status)
     if stored.cluster is None and ctx.settings.cluster_peers:
-        return structs.replace(stored, summary="not a member yet; the log of `cortex serve` says what it waits for")
+        return structs.replace(
+            stored, summary="not a member yet; the log of `cortex serve` shows what it is waiting for"
+        )
     return stored if stored.cluster is None else await load_commands(ctx).fetch_status(ctx, stored)
 
 
 def read_stored_status(tx: Tx) -> ClusterStatus:
-    """The status that the file alone gives."""
+    """Return the status as recorded in the database."""
     [(cluster, node)] = tx.execute("SELECT cluster, node FROM member")
     log = votes_log.state(tx)
     rows = tx.execute("SELECT node, url, region, applied, seen_at FROM cluster_nodes ORDER BY node")
@@ -71,7 +73,7 @@ def read_stored_status(tx: Tx) -> ClusterStatus:
         for name, url, region, applied, seen_at in rows
     ]
     forks = [
-        f"{fork.node} holds another history of {fork.origin}: see docs/merging.md" for fork in heads.list_forks(tx)
+        f"{fork.node} has a different history of {fork.origin}: see docs/merging.md" for fork in heads.list_forks(tx)
     ]
     ahead = heads.find_clocks_ahead(tx, times.now())
     clocks = [f"the clock of {origin} was far ahead: it wrote an entry at {at}" for origin, at in ahead.items()]
@@ -79,7 +81,7 @@ def read_stored_status(tx: Tx) -> ClusterStatus:
         state="single" if cluster is None else "stopped",
         summary="a single node; `cortex cluster init` starts a cluster"
         if cluster is None
-        else "this member does not run; `cortex serve` starts it",
+        else "this member is not running; `cortex serve` starts it",
         cluster=cluster,
         node=node,
         members=members,

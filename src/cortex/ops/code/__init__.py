@@ -1,1 +1,1 @@
-"""Operations that answer questions about code, and what all operations of code memory share."""
+"""The operations of code memory and the text formats of their responses."""

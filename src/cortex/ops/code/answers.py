@@ -1,4 +1,4 @@
-"""The operations that answer questions about code."""
+"""The operations that query code."""
 
 from typing import Any, Literal
 
@@ -13,7 +13,7 @@ _TEXT = Output(text=format_answer, shorten=shorten_answer)
 _GRAPH = Output(text=format_graph, notes=format_footer, json=select_graph_json, shorten=shorten_answer)
 
 
-def _declare_question(
+def _declare_query(
     usage: str,
     question: type[questions.CodeQuestion[Any]],
     title: str,
@@ -29,26 +29,26 @@ def _declare_question(
 
 
 OPERATIONS = (
-    _declare_question("map [PATH]", questions.DrawCodeMap, "Map the code"),
-    _declare_question("show NAME", questions.ShowCode, "Show code", "code", answer=show_with_facts),
-    _declare_question("outline [NAME]", questions.OutlineCode, "Outline code"),
-    _declare_question("callers [NAME]", questions.FindCallers, "Callers, callees and impact", "code"),
-    _declare_question("callees NAME", questions.FindCallees, "List callees"),
-    _declare_question("references NAME", questions.FindReferences, "List references"),
-    _declare_question("hierarchy NAME", questions.ShowHierarchy, "Show a class hierarchy"),
-    _declare_question("impact [NAME]", questions.AssessImpact, "Assess the impact of a change"),
-    _declare_question("tests [NAME]", questions.FindTests, "Find the tests to run"),
-    _declare_question("dependencies [PATH]", questions.ListDependencies, "List dependencies"),
-    _declare_question("cycles [PATH]", questions.FindCycles, "Find cycles"),
-    _declare_question("unused [PATH]", questions.FindUnused, "Find unused code"),
-    _declare_question("paths SOURCE TARGET", questions.FindCallPaths, "Find chains of calls"),
-    _declare_question("graph [NAME]", questions.DrawCodeGraph, "Export the code graph", output=_GRAPH),
+    _declare_query("map [PATH]", questions.DrawCodeMap, "Map the code"),
+    _declare_query("show NAME", questions.ShowCode, "Show code", "code", answer=show_with_facts),
+    _declare_query("outline [NAME]", questions.OutlineCode, "Outline code"),
+    _declare_query("callers [NAME]", questions.FindCallers, "Callers, callees and impact", "code"),
+    _declare_query("callees NAME", questions.FindCallees, "List callees"),
+    _declare_query("references NAME", questions.FindReferences, "List references"),
+    _declare_query("hierarchy NAME", questions.ShowHierarchy, "Show a class hierarchy"),
+    _declare_query("impact [NAME]", questions.AssessImpact, "Assess the impact of a change"),
+    _declare_query("tests [NAME]", questions.FindTests, "Find the tests to run"),
+    _declare_query("dependencies [PATH]", questions.ListDependencies, "List dependencies"),
+    _declare_query("cycles [PATH]", questions.FindCycles, "Find cycles"),
+    _declare_query("unused [PATH]", questions.FindUnused, "Find unused code"),
+    _declare_query("paths SOURCE TARGET", questions.FindCallPaths, "Find chains of calls"),
+    _declare_query("graph [NAME]", questions.DrawCodeGraph, "Export the code graph", output=_GRAPH),
     declare(
         "code.list_units",
         questions.ListUnits,
         http="GET /v1/code/units",
         positional=("path",),
-        mcp=Tool("all", "List units"),
+        mcp=Tool("all", "List symbols"),
         output=_TEXT,
     ),
 )

@@ -1,4 +1,4 @@
-"""The caller's side of embedding code: with its own embedder, now or in the background."""
+"""Embedding of code in the caller's process, either while the caller waits or in the background."""
 
 import logging
 import threading
@@ -28,12 +28,12 @@ logger = logging.getLogger("cortex.code.search")
 
 
 def get_embedder(ctx: Context) -> EmbedderHandle:
-    """The embedder that the memory uses, or a new one for a command that has not opened the memory."""
+    """Return the embedder used for facts, or a new one if the command has not opened the database."""
     return ctx.semantic_index.embedder if ctx.semantic_index else EmbedderHandle(ctx.settings)
 
 
 async def find_space(embedder: EmbedderHandle) -> VectorSpace:
-    """The embedder's name and dimension. Raises a CortexError if it cannot be used."""
+    """Return the embedder's name and dimension. Raises a CortexError if it cannot be used."""
     if (reason := embedder.unavailable_reason()) is not None:
         raise Unavailable(reason)
     dimension = embedder.dimension or len(await embedder.query("code"))
@@ -48,16 +48,16 @@ async def embed_now(
 
 
 def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) -> bool:
-    """Start embedding in the background, unless that is going on. Returns whether it is going on now."""
+    """Start embedding in the background unless it is already running. Return whether it is running now."""
     files = WorkerFiles(ctx.settings.code_folder)
-    # A workspace that is deleted meanwhile must not be adopted again.
+    # If the workspace is deleted in the meantime, the background job must not register it again.
     caller = replace(describe_caller(ctx.caller), may_register=False)
     try:
         if embedding.is_background_busy(files):
             return True
         if ctx.caller.face == "cli":
             return embedding.start_embedder_process(ctx.settings, caller, job)
-    except OSError:  # as in a sandbox; the answer then says that nothing goes on
+    except OSError:  # For example in a sandbox. The response then says that embedding is not running.
         return False
     _start_thread(ctx, embedder, caller, job)
     return True
@@ -68,7 +68,7 @@ def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job
 
     def check_allowed() -> None:
         if stopping.is_set() or (ctx.resource_guard and ctx.resource_guard.tight):
-            raise Unavailable("the process is ending, or short of memory or disk")
+            raise Unavailable("the process is shutting down, or is low on memory or disk space")
 
     def exchange(job: ExchangeVectors) -> TextBatch:
         check_allowed()
@@ -78,7 +78,7 @@ def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job
         check_allowed()
         return embedder.vectors(texts)
 
-    def work() -> None:
+    def embed_in_background() -> None:
         try:
             TreeEmbedder(job, exchange, embed).embed_unless_busy(WorkerFiles(ctx.settings.code_folder))
         except (CortexError, OSError) as error:  # the next search starts it again, or reports the same error
@@ -88,6 +88,6 @@ def _start_thread(ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job
         stopping.set()
         thread.join(STOP_SECONDS)
 
-    thread = threading.Thread(target=work, name="cortex-code-embed", daemon=True)
+    thread = threading.Thread(target=embed_in_background, name="cortex-code-embed", daemon=True)
     thread.start()
-    ctx.ending.insert(0, stop)  # before the client is closed
+    ctx.ending.insert(0, stop)  # must run before the client is closed

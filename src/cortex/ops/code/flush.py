@@ -1,4 +1,4 @@
-"""`cortex flush ...`, `cortex command ...` and `cortex lock ...` on all faces."""
+"""The operations behind `cortex flush`, `cortex command` and `cortex lock`."""
 
 import dataclasses
 import os
@@ -15,7 +15,7 @@ from cortex.ops.operation import Cli, Output, Tool
 
 
 async def _set_command(ctx: Context, request: jobs.SetCommand) -> WorkspaceCommands:
-    # The PATH is read here: that of the worker belongs to whichever program started it.
+    # Read PATH here, because the worker inherited its PATH from whichever program started it.
     return await run_job(ctx, replace(request, search_path=request.search_path or os.environ.get("PATH") or None))
 
 
@@ -48,7 +48,7 @@ OPERATIONS = (
         output=Output(output.format_resolved),
         example={"tree": "draft", "path": "src/pay.py", "use": "merge"},
     ),
-    # Setting a command is no tool: it would give a shell to a model whose host allows it none.
+    # This is not an MCP tool, because it would give shell access to a model whose client denies it.
     dataclasses.replace(
         declare(
             "command.set",

@@ -1,4 +1,4 @@
-"""Flushes, commands and locks as lines of text."""
+"""Text output for flushes, commands and locks."""
 
 from collections.abc import Iterator
 
@@ -11,7 +11,12 @@ from cortex.code.trees.model import name_some, quote_path
 
 _FILES_MAX = 200
 _OUTPUT_LINES_MAX = 100
-_OUTCOMES = {"passed": "passed", "failed": "failed", "timeout": "timed out", "too_much_output": "printed too much"}
+_OUTCOMES = {
+    "passed": "passed",
+    "failed": "failed",
+    "timeout": "timed out",
+    "too_much_output": "produced too much output",
+}
 
 
 def format_flush(report: FlushReport) -> Iterator[str]:
@@ -23,7 +28,7 @@ def format_flush(report: FlushReport) -> Iterator[str]:
     remarks = {
         "Untracked secrets files are left out": report.secrets,
         "The commits of submodules are left out": report.submodules,
-        "The removal from git is left out": report.untracked,
+        "Removals from git's index are left out": report.untracked,
         "Includes uncommitted work that the tree began with": report.uncommitted,
     }
     yield from (f"{remark}: {name_some(paths)}" for remark, paths in remarks.items() if paths)

@@ -1,4 +1,4 @@
-"""The operations that search in code."""
+"""The operations that search code."""
 
 from functools import partial
 
@@ -42,7 +42,7 @@ _search_operation = partial(
 async def search_code(ctx: Context, request: SearchCode) -> CodeHits:
     """Find code by what it does, by name or by syntax pattern.
 
-    Words match split identifiers, docstrings and meaning. A pattern is code with holes: open($PATH, $$$).
+    Text matches identifier parts, docstrings and meaning. A pattern is code with wildcards: open($PATH, $$$).
     """
     return await _search(ctx, replace(request, mode=request.choose_mode()))
 
@@ -51,12 +51,12 @@ async def search_code(ctx: Context, request: SearchCode) -> CodeHits:
     "search.semantic",
     method="search_semantic",
     positional=("query",),
-    mcp=Tool("all", "Search code by meaning", hidden=_HIDDEN),
+    mcp=Tool("all", "Semantic code search", hidden=_HIDDEN),
     http=("POST /v1/code/semantic",),
     example={"query": "retry a failed payment"},
 )
 async def search_semantic(ctx: Context, request: SearchSemantic) -> CodeHits:
-    """Find functions and classes by words and meaning."""
+    """Find functions and classes by full-text and semantic search."""
     search = SearchCode(**asdict(request), mode="fused")
     search.check()
     return await _search(ctx, search)
@@ -71,7 +71,7 @@ async def search_semantic(ctx: Context, request: SearchSemantic) -> CodeHits:
     example={"name": "charge"},
 )
 async def find_similar(ctx: Context, request: FindSimilarCode) -> CodeHits:
-    """Find functions or classes that resemble one, renamed copies included."""
+    """Find code similar to a function or class, even renamed copies."""
     fields = asdict(request)
     query = fields.pop("name")
     return await _search(ctx, SearchCode(**fields, query=query, mode="similar"))
@@ -86,7 +86,7 @@ async def find_similar(ctx: Context, request: FindSimilarCode) -> CodeHits:
     output=Output(text=format_embedded),
 )
 async def embed_code(ctx: Context, request: EmbedCode) -> EmbeddedTree:
-    """Wait until all code can be searched by meaning.
+    """Embed all code for semantic search, and wait until done.
 
     The first search starts the same work in the background. An interrupted run resumes.
     """
@@ -106,8 +106,8 @@ async def _search(ctx: Context, search: SearchCode) -> CodeHits:
     except CortexError as error:
         if search.mode == "meaning" or not (embedder.absent or embedder.paused):
             raise
-        basis = "structure and words" if search.mode == "similar" else "words"
-        return _add_note(await run_job(ctx, _drop_meaning(job)), f"Searched by {basis} only: {error}.")
+        basis = "structure and text" if search.mode == "similar" else "text"
+        return _add_note(await run_job(ctx, _drop_semantic_search(job)), f"Searched by {basis} only: {error}.")
 
 
 async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunCodeSearch) -> CodeHits:
@@ -122,14 +122,18 @@ async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunC
     hits = await run_job(ctx, replace(job, space=space, query_vector=vector, needs_words=not is_readable))
     if hits.vectors is None or not hits.vectors.pending:
         return hits
-    is_going_on = embed_later(ctx, embedder, replace(exchange, workspace=hits.tree.workspace))
-    rest = "follow in the background; `cortex code embed` waits for them" if is_going_on else "need `cortex code embed`"
+    is_running = embed_later(ctx, embedder, replace(exchange, workspace=hits.tree.workspace))
+    rest = (
+        "are being embedded in the background; `cortex code embed` waits for them"
+        if is_running
+        else "need `cortex code embed`"
+    )
     return _add_note(
-        hits, f"Meaning covers {hits.vectors.embedded:,} of {hits.vectors.total:,} units. The rest {rest}."
+        hits, f"Semantic search covers {hits.vectors.embedded:,} of {hits.vectors.total:,} symbols. The rest {rest}."
     )
 
 
-def _drop_meaning(job: RunCodeSearch) -> RunCodeSearch:
+def _drop_semantic_search(job: RunCodeSearch) -> RunCodeSearch:
     return replace(job, search=replace(job.search, mode="words")) if job.search.mode == "fused" else job
 
 

@@ -1,4 +1,4 @@
-"""`cortex session ...` on all faces."""
+"""The operations behind `cortex session`."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ _DETAILS = Output(output.format_details)
 _CHANGES = Output(output.format_changes, shorten=output.shorten_report, raw=output.encode_changes)
 _MERGE = Output(output.format_merge, shorten=output.shorten_report)
 _OPTION_NAMES = {"ttl_seconds": "ttl", "check_with": "check", "lock_tokens": "lock_token", "lessons": "lesson"}
-# These write an episode, so they need the memory.
+# Operations that end a work session record an episode, so they need the database.
 _ENDING: dict[str, Any] = {"answer": end_with_episode, "file": "made"}
 
 
@@ -27,7 +27,7 @@ def _declare(usage: str, job: type[Job[Any]], http: str, title: str, shown: Outp
         also=tuple(field for field in ("session", "name") if field in fields),
     )
     word = usage.partition(" ")[0]
-    # Clients use the first route, so that one must not need the session's name.
+    # Clients use the first route, so it must work without a session name.
     routes = (f"{http.partition(' ')[0]} /v1/session/{word}", http) if "[SESSION]" in usage else (http,)
     return declare(f"session.{word}", job, cli=(command,), http=routes, mcp=Tool("all", title), output=shown, **options)
 

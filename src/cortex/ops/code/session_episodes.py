@@ -1,4 +1,4 @@
-"""Recording an episode in the memory when a session ends."""
+"""Recording of an episode when a work session ends."""
 
 from typing import Any, cast
 
@@ -16,7 +16,7 @@ from cortex.ops.episodes.operations import store_episode
 
 
 async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> SessionMerge | SessionDetails:
-    """Run the job. If it ends a session that has a purpose or lessons, record what that touched and how it went."""
+    """Run the job. If it ends a work session that has a purpose or lessons, record an episode about it."""
     result: SessionMerge | SessionDetails = await run_job(ctx, cast("Job[Any]", job))
     session = result.session
     if not (session.ended_at and (session.purpose.strip() or job.lessons)):
@@ -33,6 +33,6 @@ async def end_with_episode(ctx: Context, job: MergeSession | AbandonSession) -> 
         episode.check()
         is_tested = isinstance(result, SessionMerge) and result.check is not None and result.check.passed
         await store_episode(ctx, episode, "tested" if is_tested else "assumed")
-    except CortexError as error:  # the session has ended all the same, so the caller gets this as a note
+    except CortexError as error:  # The session has ended anyway, so report this as a note.
         return replace(result, notes=[*result.notes, f"No episode was recorded: {error.message}."])
     return result

@@ -1,4 +1,4 @@
-"""Sessions, their changes and their merges as lines of text."""
+"""Text output for work sessions, their changes and their merges."""
 
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
@@ -16,18 +16,18 @@ Report = TypeVar("Report", results.SessionChanges, results.SessionMerge)
 
 _PURPOSE_CHARS_MAX = 80
 _TEXT_HEADINGS = {"ours": "ours (the target)", "theirs": "theirs (the session)"}
-# Ever smaller answers: how many items a list keeps, and how many characters a text.
+# Limits to try in turn until a response fits: (items per list, characters per text).
 _SIZES = ((100, 20_000), (30, 8_000), (10, 4_000), (3, 4_000), (1, 2_000), (1, 200))
 
 
 def format_details(details: results.SessionDetails) -> Iterator[str]:
-    """A session, where to work in it, and its merges."""
+    """Format a session with its folder and its merges."""
     session = details.session
     yield _format_heading(session)
     if session.folder:
         yield f"  folder   {quote_path(session.folder)}" + (f" (branch {session.branch})" if session.branch else "")
     elif session.kind == "virtual":
-        yield f"  files    virtual: give {session.name} as the tree of vfs and code commands"
+        yield f"  files    virtual: pass {session.name} as the tree in vfs and code commands"
     target = "the main checkout" if session.target == "." else quote_path(session.target)
     yield f"  target   {target} (isolation: {session.isolation})"
     for name, globs in (("write", session.write), ("read", session.read)):
@@ -42,18 +42,17 @@ def format_details(details: results.SessionDetails) -> Iterator[str]:
 
 
 def format_list(listing: results.SessionList) -> Iterator[str]:
-    """One line for each session."""
     for session in listing.sessions:
         yield _format_heading(session) + (f"  {quote_path(session.folder)}" if session.folder else "")
     if not listing.total:
-        yield "No such sessions. `cortex session start` starts one."
+        yield "No matching sessions. `cortex session start` starts one."
     yield from _format_omitted(listing.total - len(listing.sessions))
 
 
 def format_changes(changes: results.SessionChanges) -> Iterator[str]:
-    """A status, or a diff as a bare patch."""
+    """Format a status, or a diff as a plain patch."""
     if not any(file.patch for file in changes.files):
-        heading = _format_heading(changes.session) if changes.session else "This folder is no session"
+        heading = _format_heading(changes.session) if changes.session else "This folder is not a work session"
         yield heading if changes.files else f"{heading}; no changes"
     yield from _format_files(changes.files)
     yield from _format_collisions(changes.collisions)
@@ -62,12 +61,12 @@ def format_changes(changes: results.SessionChanges) -> Iterator[str]:
 
 
 def encode_changes(changes: results.SessionChanges) -> bytes:
-    """For a pipe or file: a patch keeps its tabs and line ends, so that it can be applied."""
+    """Encode changes for a pipe or file, preserving tabs and line endings so that the patch can be applied."""
     return "".join(f"{line}\n" for line in format_changes(changes)).encode()
 
 
 def format_merge(merge: results.SessionMerge) -> Iterator[str]:
-    """The outcome first, then what stands in the way."""
+    """Format a merge: the outcome first, then anything that blocks it."""
     subject = f"{merge.session.name} into {quote_path(merge.target)}"
     if merge.merged:
         yield f"Merged {subject}. The changes are not committed."
@@ -94,7 +93,6 @@ def format_merge(merge: results.SessionMerge) -> Iterator[str]:
 
 
 def format_cleanup(cleanup: results.SessionCleanup) -> Iterator[str]:
-    """What went, and what stays."""
     yield f"Removed {counted(len(cleanup.removed), 'folder')}."
     if cleanup.deleted_sessions:
         yield f"Deleted {counted(cleanup.deleted_sessions, 'ended session')}."
@@ -102,7 +100,7 @@ def format_cleanup(cleanup: results.SessionCleanup) -> Iterator[str]:
 
 
 def format_step(step: results.SessionStep) -> Iterator[str]:
-    """Whichever answer the action gave."""
+    """Format the result of whichever action was run."""
     yield from format_details(step.details) if step.details else ()
     yield from format_list(step.listing) if step.listing else ()
     yield from format_changes(step.changes) if step.changes else ()
@@ -110,7 +108,7 @@ def format_step(step: results.SessionStep) -> Iterator[str]:
 
 
 def shorten_report(report: Report, fits: Callable[[Report], bool]) -> Report:
-    """Fewer items and shorter texts until the report fits. Whatever is cut is counted or marked."""
+    """Truncate lists and texts until the report fits. Omitted items are counted, and truncated texts are marked."""
     shorter = report
     for items, chars in _SIZES:
         if fits(shorter):
@@ -122,14 +120,14 @@ def shorten_report(report: Report, fits: Callable[[Report], bool]) -> Report:
             lists["resolved"] = [conflict.abridge(0) for conflict in report.resolved]
             if report.check:
                 shorter = replace(shorter, check=replace(report.check, output=report.check.output[-chars:]))
-        omitted = report.omitted + sum(len(found[items:]) for found in lists.values())
+        omitted = report.omitted + sum(len(entries[items:]) for entries in lists.values())
         omitted += sum(len(file.units[items:]) for file in report.files[:items])
-        shorter = replace(shorter, omitted=omitted, **{name: found[:items] for name, found in lists.items()})
+        shorter = replace(shorter, omitted=omitted, **{name: entries[:items] for name, entries in lists.items()})
     return shorter
 
 
 def shorten_step(step: results.SessionStep, fits: Callable[[results.SessionStep], bool]) -> results.SessionStep:
-    """Shorten the answer inside a step."""
+    """Shorten the result inside a step."""
     if step.merge:
         return replace(step, merge=shorten_report(step.merge, lambda merge: fits(replace(step, merge=merge))))
     if step.changes:
@@ -140,7 +138,7 @@ def shorten_step(step: results.SessionStep, fits: Callable[[results.SessionStep]
 
 
 def _cut_file(file: results.SessionFile, items: int, chars: int) -> results.SessionFile:
-    patch = f"{file.patch[:chars]}\n[the patch is cut here]\n" if file.patch and file.patch[chars:] else file.patch
+    patch = f"{file.patch[:chars]}\n[patch truncated]\n" if file.patch and file.patch[chars:] else file.patch
     return replace(file, patch=patch, units=file.units[:items])
 
 
@@ -168,7 +166,7 @@ def _format_conflict(conflict: TreeConflict) -> Iterator[str]:
         yield from _indent(text)
     yield (
         f"  choices: {', '.join(conflict.choices)}"
-        + "; the texts are cut, preview this path for more" * conflict.abridged
+        + "; the texts are truncated, preview this path to see more" * conflict.abridged
     )
 
 

@@ -1,4 +1,4 @@
-"""`cortex_session`: the everyday operations on sessions as one tool, since each listed tool costs a model tokens."""
+"""The `cortex_session` tool, which bundles the common work session operations because every tool costs tokens."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +16,7 @@ from cortex.ops.context import Context
 
 SessionAction = Literal["start", "list", "status", "diff", "update", "preview", "merge", "resolve", "extend", "abandon"]
 
-# The job of each action, and the field of the answer that takes its result.
+# For each action: its job, and the response field that receives the job's result.
 _ACTIONS: dict[SessionAction, tuple[type[Job[Any]], str]] = {
     "start": (jobs.StartSession, "details"),
     "list": (jobs.ListSessions, "listing"),
@@ -32,16 +32,16 @@ _ACTIONS: dict[SessionAction, tuple[type[Job[Any]], str]] = {
 
 
 class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_defaults=True):
-    """Work apart from other agents, then merge.
+    """Work in isolation from other agents, then merge.
 
-    start gives you a folder to edit. status names colliding changes of others. merge writes all or nothing; resolve
-    each conflict, then merge again.
+    `start` gives you a folder to edit. `status` lists others' colliding changes. `merge` is atomic: resolve each
+    conflict, then merge again.
     """
 
     writes: ClassVar[bool] = True
 
-    action: Annotated[SessionAction, Meta(description="What to do.")]
-    session: Annotated[str, Meta(max_length=4096, description="Its name.")] | None = None
+    action: Annotated[SessionAction, Meta(description="The action to run.")]
+    session: Annotated[str, Meta(max_length=4096, description="Session name.")] | None = None
     name: Annotated[str, Meta(max_length=4096, description="Same as session.")] | None = None
     purpose: jobs.PurposeField = ""
     adopt: jobs.AdoptField = False
@@ -56,14 +56,14 @@ class UseSession(TreeJob[results.SessionStep], frozen=True, kw_only=True, omit_d
 
 
 async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
-    """Run the job that the action stands for."""
+    """Run the job for the requested action."""
     arguments = msgspec.to_builtins(request)
     kind, field = _ACTIONS[arguments.pop("action")]
     if (name := arguments.pop("name", None)) and arguments.setdefault("session", name) != name:
-        raise Invalid("name and session differ", "give one of them")
+        raise Invalid("`name` and `session` have different values", "pass only one of them")
     if kind is jobs.StartSession:
         arguments["name"] = arguments.pop("session", None)
-    elif tree := arguments.pop("tree", None):  # an agent that moved to a worktree gives that folder to every tool
+    elif tree := arguments.pop("tree", None):  # An agent in a worktree passes that folder to every tool.
         if ctx.caller.folder and Path(tree).is_absolute():
             ctx = replace(ctx, caller=replace(ctx.caller, folder=Path(tree)))
         elif kind is not jobs.ListSessions:
@@ -71,7 +71,7 @@ async def use_session(ctx: Context, request: UseSession) -> results.SessionStep:
     try:
         job = msgspec.convert(arguments, kind)
     except msgspec.ValidationError as error:
-        raise Invalid(f"the arguments do not fit the action {request.action}: {error}") from None
+        raise Invalid(f"invalid arguments for the action {request.action}: {error}") from None
     job.check()
     if isinstance(job, jobs.MergeSession | jobs.AbandonSession):
         result: Any = await end_with_episode(ctx, job)

@@ -1,4 +1,4 @@
-"""Stopping the code worker."""
+"""The operation that stops the code worker."""
 
 import asyncio
 
@@ -11,7 +11,7 @@ from cortex.ops.operation import Cli, Output, Request, operation
 
 
 class StoppedWorkers(Struct, frozen=True, kw_only=True):
-    """The process ids of the workers that were ended."""
+    """The process ids of the workers that were stopped."""
 
     pids: list[int]
 
@@ -38,7 +38,7 @@ def _format_stopped(stopped: StoppedWorkers) -> list[str]:
 async def stop_worker(ctx: Context, request: StopCodeWorker) -> StoppedWorkers:
     """Stop the background process of code memory.
 
-    Running jobs are cancelled and the index stays. The next question or hook starts it again.
+    Running jobs are cancelled, and the index is kept. The next query or hook starts the process again.
     """
     try:
         return StoppedWorkers(pids=await asyncio.to_thread(stop_workers, ctx.settings.code_folder))

@@ -1,4 +1,4 @@
-"""`cortex vfs ...` and `cortex workspace fork|import` on all faces."""
+"""The operations behind `cortex vfs`, `cortex workspace fork` and `cortex workspace import`."""
 
 from cortex.code.vfs import jobs
 from cortex.ops.code import vfs_output as output
@@ -132,7 +132,7 @@ OPERATIONS = (
         jobs.ShowVersionsStatus,
         cli="vfs status",
         http="GET /v1/vfs/status",
-        mcp=Tool("all", "Status of kept versions"),
+        mcp=Tool("all", "Status of stored versions"),
         output=output.STATUS,
     ),
     declare(
@@ -140,7 +140,7 @@ OPERATIONS = (
         jobs.WatchWorkspace,
         cli="vfs watch",
         http="POST /v1/vfs/watch",
-        mcp=Tool("all", "Keep watching", idempotent=True),
+        mcp=Tool("all", "Watch for file changes", idempotent=True),
         output=output.STATUS,
         scope="admin",
     ),

@@ -1,4 +1,4 @@
-"""Files and their versions as lines for people and models."""
+"""Text output for files and their versions."""
 
 import base64
 from collections.abc import Callable, Iterator
@@ -14,7 +14,7 @@ from cortex.code.vfs import results
 from cortex.ops.operation import Output
 
 _LISTED_MAX = 30
-_CAUSES = {"base": "as the tree began", "found": "there at first sight", "seen": "author unknown"}
+_CAUSES = {"base": "initial version", "found": "existed at first scan", "seen": "author unknown"}
 
 
 def _name_tree(answer: Any) -> list[str]:
@@ -33,7 +33,7 @@ def _decode_content(file: results.FileContent) -> bytes:
 
 
 def _shorten_content(file: results.FileContent, fits: Callable[[Any], bool]) -> results.FileContent:
-    """Cut at a line end or a whole group of base64, and say where to go on."""
+    """Truncate at a line ending or a complete base64 group, and set the offset from which to continue."""
     while file.content and not fits(file):
         part = file.content[: len(file.content) // 6 * 4]
         file = replace(file, content=part[: part.rfind("\n") + 1] or part)
@@ -43,14 +43,14 @@ def _shorten_content(file: results.FileContent, fits: Callable[[Any], bool]) -> 
 
 def _format_state(version: FileVersion) -> str:
     state = "deleted" if not version.blob else "unchanged" if version.size is None else counted(version.size, "byte")
-    return state + (f" (not kept: {OMISSION_TEXTS[version.omitted]})" if version.omitted else "")
+    return state + (f" (not stored: {OMISSION_TEXTS[version.omitted]})" if version.omitted else "")
 
 
 def _format_written(version: FileVersion) -> str:
     return f"{quote_path(version.path)}: version {version.version}, {_format_state(version)}"
 
 
-def _cut(lines: list[str]) -> list[str]:
+def _truncate_lines(lines: list[str]) -> list[str]:
     return lines[:_LISTED_MAX] + ([f"and {len(lines) - _LISTED_MAX:,} more"] if len(lines) > _LISTED_MAX else [])
 
 
@@ -80,16 +80,16 @@ def _format_history(history: results.FileHistory) -> Iterator[str]:
         name = f"{quote_path(each.path)}  v{each.version}"
         yield f"{each.at}  {name}  {_format_state(each)}  {_format_author(each)}{place}"
     if not history.versions:
-        yield "No changes were seen."
+        yield "No changes were recorded."
     if history.more:
         yield "There are older versions."
     for root in history.removed_worktrees:
         yield f"removed worktree, restorable as `source`: {quote_path(root)}"
 
 
-def _describe_differences(found: results.FileDifferences) -> list[str]:
-    shown = f"; the first {len(found.files):,} are shown" if len(found.files) < found.total else ""
-    return [f"{counted(found.total, 'changed file')} in {found.tree.describe()}{shown}"]
+def _describe_differences(differences: results.FileDifferences) -> list[str]:
+    shown = f"; the first {len(differences.files):,} are shown" if len(differences.files) < differences.total else ""
+    return [f"{counted(differences.total, 'changed file')} in {differences.tree.describe()}{shown}"]
 
 
 def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
@@ -98,9 +98,11 @@ def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
     for file in restored.files:
         path = quote_path(f"{restored.folder}/{file.path}" if restored.folder else file.path)
         line = f"{delete} {path}" if file.deleted else f"{restore} {path} from version {file.from_version}"
-        lines.append(line + (f"; what it held is version {file.replaced_version}" if file.replaced_version else ""))
-    yield from _cut(lines)
-    yield from _cut([f"skipped: {quote_path(reason)}" for reason in restored.skipped.values()])
+        lines.append(
+            line + (f"; the previous content is version {file.replaced_version}" if file.replaced_version else "")
+        )
+    yield from _truncate_lines(lines)
+    yield from _truncate_lines([f"skipped: {quote_path(reason)}" for reason in restored.skipped.values()])
     yield from restored.notes
     if not restored.files:
         yield "Nothing was changed." + (
@@ -111,44 +113,44 @@ def _format_restored(restored: results.RestoredFiles) -> Iterator[str]:
 
 
 def _format_copy(copy: results.CopiedTree) -> Iterator[str]:
-    yield f"Made {copy.tree.describe()}: {counted(copy.tree.files, 'file')}. Name it as `tree` or `source`."
+    yield f"Created {copy.tree.describe()}: {counted(copy.tree.files, 'file')}. Pass its name as `tree` or `source`."
     if copy.left_out:
-        yield f"Left out, as secrets files or too large: {name_some(copy.left_out)}"
+        yield f"Left out (secrets files, or too large): {name_some(copy.left_out)}"
 
 
 def _format_forgotten(forgotten: results.ForgottenVersions) -> Iterator[str]:
     paths = f" of {name_some(forgotten.paths)}" if forgotten.paths else ""
-    yield f"{'Would erase' if forgotten.dry_run else 'Erased'} {counted(forgotten.contents, 'kept version')}{paths}."
-    yield from _cut([f"still on disk: {quote_path(path)}" for path in forgotten.remaining])
+    yield f"{'Would erase' if forgotten.dry_run else 'Erased'} {counted(forgotten.contents, 'stored version')}{paths}."
+    yield from _truncate_lines([f"still on disk: {quote_path(path)}" for path in forgotten.remaining])
     yield "Git's commits and earlier backups are not changed."
 
 
 def _format_status(status: results.VersionsStatus) -> Iterator[str]:
     yield f"workspace  {status.workspace}"
     if status.delay_seconds is None:
-        yield "watching   no: only hooks and questions see changes"
+        yield "watching   no: changes are detected only by hooks and queries"
     else:
         until = "until `cortex vfs watch --stop`" if status.always_watched else "while in use"
         yield f"watching   {counted(status.watched_worktrees, 'worktree')} {until}, delay {status.delay_seconds} s"
     yield from (f"failure    {failure}" for failure in status.failures)
     space = f"{status.used_bytes / 1e6:,.1f} of {status.budget_bytes / 1e6:,.0f} MB"
-    yield f"kept       {counted(status.versions, 'version')}, {space} (code.versions_mb)"
+    yield f"stored     {counted(status.versions, 'version')}, {space} (code.versions_mb)"
     if status.pruned_at:
         yield f"pruned     {counted(status.pruned_contents, 'version')}, last at {status.pruned_at}"
-    yield from _cut([f"left out   {quote_path(path)}: {reason}" for path, reason in status.left_out.items()])
-    yield from _cut([f"{tree.kind:<10} {quote_path(tree.name)}  {tree.created_at}" for tree in status.trees])
-    yield from _cut([f"removed    {quote_path(root)}" for root in status.removed_worktrees])
+    yield from _truncate_lines([f"left out   {quote_path(path)}: {reason}" for path, reason in status.left_out.items()])
+    yield from _truncate_lines([f"{tree.kind:<10} {quote_path(tree.name)}  {tree.created_at}" for tree in status.trees])
+    yield from _truncate_lines([f"removed    {quote_path(root)}" for root in status.removed_worktrees])
 
 
 CONTENT = Output(lambda file: [file.content], _describe_content, shorten=_shorten_content, raw=_decode_content)
 WRITTEN = Output(lambda version: [_format_written(version)], _name_tree)
-CHANGED = Output(lambda changed: _cut(list(map(_format_written, changed.files))), _name_tree)
+CHANGED = Output(lambda changed: _truncate_lines(list(map(_format_written, changed.files))), _name_tree)
 LISTING = Output(_format_listing, _name_tree)
 HISTORY = Output(_format_history, _name_tree)
 DIFFERENCES = Output(
-    lambda found: [file.diff.removesuffix("\n") for file in found.files],
+    lambda result: [file.diff.removesuffix("\n") for file in result.files],
     _describe_differences,
-    raw=lambda found: "".join(file.diff for file in found.files).encode(),
+    raw=lambda result: "".join(file.diff for file in result.files).encode(),
 )
 RESTORED = Output(_format_restored, _name_tree)
 COPY = Output(_format_copy)

@@ -1,4 +1,4 @@
-"""`cortex code index|status` and `cortex workspace ...` on all faces."""
+"""The operations behind `cortex code index`, `cortex code status` and `cortex workspace`."""
 
 from cortex.code.workspaces import jobs
 from cortex.ops.code import workspace_output as output

@@ -1,4 +1,4 @@
-"""Workspaces and the status of an index as lines for people and models."""
+"""Text output for workspaces and the status of an index."""
 
 from collections.abc import Iterator
 
@@ -16,74 +16,81 @@ _LISTED_FILES_MAX = 10
 
 
 def format_status(status: IndexStatus) -> Iterator[str]:
-    """The size of a tree's index, how it is kept fresh, and the files that it lacks."""
+    """Format the size of a tree's index, how changes are detected, and the files that were skipped."""
     tree = status.tree
-    yield _row("workspace", f"{tree.workspace}, {counted(status.worktrees, 'worktree')}")
-    yield _row("tree", tree.describe())
-    contents = f"{counted(status.lines, 'line')}, {counted(status.units, 'unit')}"
-    yield _row("indexed", f"{status.source_files:,} of {counted(tree.files, 'file')}: {contents}")
-    yield _row("parsed now", f"{counted(status.parsed, 'file')} in {status.seconds:.1f} s")
+    yield _format_row("workspace", f"{tree.workspace}, {counted(status.worktrees, 'worktree')}")
+    yield _format_row("tree", tree.describe())
+    contents = f"{counted(status.lines, 'line')}, {counted(status.units, 'symbol')}"
+    yield _format_row("indexed", f"{status.source_files:,} of {counted(tree.files, 'file')}: {contents}")
+    yield _format_row("parsed now", f"{counted(status.parsed, 'file')} in {status.seconds:.1f} s")
     if tree.pending:
-        yield _row("pending", f"{counted(tree.pending, 'file')}; `cortex code index` waits for them")
+        yield _format_row("pending", f"{counted(tree.pending, 'file')}; `cortex code index` waits for them")
     if status.languages:
-        yield _row("languages", ", ".join(f"{language} {files:,}" for language, files in status.languages.items()))
-    yield _row(
-        "index", f"{_megabytes(status.index_bytes)}, open in {'the worker' if status.in_worker else 'this'} process"
+        yield _format_row(
+            "languages", ", ".join(f"{language} {files:,}" for language, files in status.languages.items())
+        )
+    yield _format_row(
+        "index",
+        f"{_format_megabytes(status.index_bytes)}, open in {'the worker' if status.in_worker else 'this'} process",
     )
     if tree.root:
-        yield _row("changes", f"scanned at each question: {status.scan_reason}" if status.scan_reason else "watched")
+        yield _format_row(
+            "changes", f"scanned at each query: {status.scan_reason}" if status.scan_reason else "watched"
+        )
     for file in status.skipped[:_LISTED_FILES_MAX]:
-        yield _row(file.reason.replace("_", " "), quote_path(file.path) + (f": {file.detail}" if file.detail else ""))
-    yield from _count_rest(status.skipped_count)
+        yield _format_row(
+            file.reason.replace("_", " "), quote_path(file.path) + (f": {file.detail}" if file.detail else "")
+        )
+    yield from _format_omitted_count(status.skipped_count)
     for path, line in list(status.syntax_errors.items())[:_LISTED_FILES_MAX]:
-        yield _row("syntax error", f"{quote_path(path)}:{line}")
-    yield from _count_rest(status.syntax_error_count)
+        yield _format_row("syntax error", f"{quote_path(path)}:{line}")
+    yield from _format_omitted_count(status.syntax_error_count)
 
 
 def format_workspace(workspace: WorkspaceDetails) -> Iterator[str]:
-    """One workspace with its worktrees."""
-    yield _row("workspace", f"{workspace.name} ({workspace.workspace_type}), revision {workspace.revision}")
-    yield _row("project", workspace.project)
-    yield _row("root", quote_path(workspace.root))
-    yield _row("on disk", f"index {_megabytes(workspace.index_bytes)}, work {_megabytes(workspace.work_bytes)}")
+    yield _format_row("workspace", f"{workspace.name} ({workspace.workspace_type}), revision {workspace.revision}")
+    yield _format_row("project", workspace.project)
+    yield _format_row("root", quote_path(workspace.root))
+    yield _format_row(
+        "on disk", f"index {_format_megabytes(workspace.index_bytes)}, work {_format_megabytes(workspace.work_bytes)}"
+    )
     for worktree in workspace.worktrees:
         if worktree.branch or worktree.root != workspace.root:
-            yield _row("worktree", quote_path(worktree.root) + (f" ({worktree.branch})" if worktree.branch else ""))
+            yield _format_row(
+                "worktree", quote_path(worktree.root) + (f" ({worktree.branch})" if worktree.branch else "")
+            )
 
 
 def format_workspaces(listed: WorkspaceList) -> Iterator[str]:
-    """A line for each workspace."""
     width = max((len(workspace.name) for workspace in listed.workspaces), default=0)
     for workspace in listed.workspaces:
         yield f"{workspace.name:<{width}}  {workspace.workspace_type:<10}  {quote_path(workspace.root)}"
     if not listed.workspaces:
-        yield "No workspaces. `cortex code index` in a repository makes one."
+        yield "No workspaces. Run `cortex code index` in a repository to create one."
 
 
 def format_deleted(deleted: WorkspaceDeleted) -> Iterator[str]:
-    """What was deleted, and what was not."""
     yield f"Deleted the workspace {deleted.name}. The files in {quote_path(deleted.root)} are untouched."
 
 
 def format_verification(verified: WorkspaceVerification) -> Iterator[str]:
-    """The findings, then the verdict."""
-    yield from (_row("damaged", problem) for problem in verified.problems)
-    yield from (_row("rebuilt", repair) for repair in verified.repairs)
+    yield from (_format_row("damaged", problem) for problem in verified.problems)
+    yield from (_format_row("rebuilt", repair) for repair in verified.repairs)
     if verified.ok:
-        checked = f"{counted(verified.files, 'file')} and {counted(verified.kept_contents, 'kept version')}"
+        checked = f"{counted(verified.files, 'file')} and {counted(verified.kept_contents, 'stored version')}"
         yield f"{verified.workspace} is intact: {checked} checked."
     else:
-        yield f"The work file of {verified.workspace} is damaged. Restore a backup with `cortex restore FROM`."
+        yield f"The workspace database of {verified.workspace} is damaged. Restore a backup with `cortex restore FROM`."
 
 
-def _row(label: str, text: str) -> str:
+def _format_row(label: str, text: str) -> str:
     return f"{label:<13} {text}"
 
 
-def _count_rest(count: int) -> Iterator[str]:
+def _format_omitted_count(count: int) -> Iterator[str]:
     if count > _LISTED_FILES_MAX:
-        yield _row("", f"and {count - _LISTED_FILES_MAX:,} more (see --json)")
+        yield _format_row("", f"and {count - _LISTED_FILES_MAX:,} more (see --json)")
 
 
-def _megabytes(size: int) -> str:
+def _format_megabytes(size: int) -> str:
     return f"{size / 1e6:,.1f} MB"

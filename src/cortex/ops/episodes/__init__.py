@@ -1,1 +1,1 @@
-"""Recording episodes and drawing patterns from them."""
+"""Operations that record episodes and derive patterns from them."""

@@ -1,4 +1,4 @@
-"""Bringing the patterns of a project up to date with its episodes."""
+"""Updating a project's patterns from its episodes."""
 
 from contextlib import suppress
 
@@ -18,7 +18,7 @@ from cortex.memory.time_view import TimeView, effective_now
 from cortex.ops.context import Context
 from cortex.ops.facts import write
 
-# Grouping is quadratic in the episodes that belong to no pattern.
+# Grouping takes quadratic time in the number of episodes that belong to no pattern.
 GROUPED_EPISODES_MAX = 500
 DRAWING_ATTEMPTS_MAX = 4
 
@@ -31,14 +31,14 @@ async def update_patterns(ctx: Context, project: str) -> None:
                 # A secret that was allowed in an episode is not copied into a pattern.
                 with suppress(Sensitive, TooLarge):
                     await (write.store if isinstance(change, write.StoreFact) else write.revise).run(ctx, change)
-        except (Conflict, NotFound):  # another process changed a pattern meanwhile
+        except (Conflict, NotFound):  # Another process changed a pattern concurrently.
             continue
         return
 
 
 def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[str, str]]:
-    """The episodes of a project that count, the oldest first, and the ids of imported ones by their former ids."""
-    # An agent that nobody vouches for must not reach briefings through a pattern that bears another's name.
+    """Read the episodes that count as evidence, oldest first, and map imported episodes' old ids to local ids."""
+    # Exclude untrusted agents. Otherwise their text could reach briefings inside a pattern with a trusted author.
     filters = Filters(projects=(project,), vouched=True).without_false()
     facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(effective_now(tx, now))))
     return select_evidence(map(read_episode, facts)), queries.map_imported_ids(facts)
@@ -46,7 +46,7 @@ def read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[s
 
 def _plan_changes(tx: Tx, project: str, now: str) -> list[write.StoreFact | write.ReviseFact]:
     counted, local_ids = read_evidence(tx, project, now)
-    # Two processes may draw one pattern at once. They give it one key, so the later fact stands for both.
+    # Two processes may derive the same pattern at once. Both use the same fact key, so keep only the later fact.
     drawn = {
         fact.id: fact for fact in {one.key or one.id: one for one in queries.read_all_patterns(tx, project)}.values()
     }
@@ -78,7 +78,7 @@ def _plan_store(project: str, group: EpisodeGroup) -> write.StoreFact | None:
 
 
 def _plan_revision(fact: Fact, group: EpisodeGroup) -> write.ReviseFact | None:
-    """A retracted pattern stays retracted, and a text that somebody rewrote stays theirs."""
+    """Plan the revision of a pattern. A retracted pattern stays retracted, and a manually edited text is preserved."""
     before = read_pattern(fact)
     if fact.retired_at is not None:
         return None

@@ -41,9 +41,9 @@ from cortex.ops.operation import Cli, Output, Tool, operation
     output=Output(text=messages.format_recorded),
 )
 async def record_episode(ctx: Context, request: messages.RecordEpisode) -> messages.RecordedEpisode:
-    """Record how a piece of work went: the units touched, the outcome and the lessons.
+    """Record how a task went: the code touched, outcome and lessons.
 
-    Episodes that went alike become a pattern. A later episode with the same `key` replaces the earlier one.
+    Similar episodes are grouped into a pattern. A later episode with the same `key` replaces the earlier one.
     """
     return await store_episode(ctx, request, "stated")
 
@@ -59,7 +59,7 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
     new = write.StoreFact(
         content=data.format_content(),
         type=model.EPISODE,
-        # Work that was done twice is two episodes, not a duplicate.
+        # A unique key, so that doing the same work twice records two episodes instead of a duplicate.
         key=request.key or f"episode {short(ctx.new_id())}",
         meta={model.EPISODE: msgspec.to_builtins(data)},
         tags=request.tags,
@@ -87,12 +87,12 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
     output=Output(text=messages.format_episodes),
 )
 async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> messages.EpisodeList:
-    """List how earlier work went, the latest first."""
+    """List episodes, the records of past tasks, newest first."""
     filters = fields.filters(ctx, fields.list_projects(ctx, request.project, every=request.all_projects), [], [])
 
     def read(tx: Tx) -> messages.EpisodeList:
         episodes = queries.read_episodes(tx, filters.without_false(), TimeView(effective_now(tx, ctx.now())))
-        wanted = (one for one in episodes if request.outcome in (None, one.outcome) and _matches(one, request))
+        wanted = (one for one in episodes if request.outcome in (None, one.outcome) and _is_match(one, request))
         return messages.EpisodeList(episodes=list(islice(wanted, request.limit)))
 
     return await ctx.database.read(read)
@@ -113,10 +113,11 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
 async def list_patterns(ctx: Context, request: messages.ListPatterns) -> messages.PatternList:
     """List patterns with their evidence and success rate.
 
-    Those that succeeded and were used lately come first. Unused ones fade in rank and stay.
+    A pattern summarizes similar episodes. Successful, recently used patterns come first. Unused ones lose rank but are
+    kept.
     """
     patterns = await _read_patterns(ctx, fields.list_projects(ctx, request.project, every=request.all_projects))
-    return messages.PatternList(patterns=[one for one in patterns if _matches(one, request)][: request.limit])
+    return messages.PatternList(patterns=[one for one in patterns if _is_match(one, request)][: request.limit])
 
 
 @operation(
@@ -127,16 +128,16 @@ async def list_patterns(ctx: Context, request: messages.ListPatterns) -> message
     method="draw_patterns",
     returns="patterns",
     cli=(Cli("pattern draw"),),
-    mcp=Tool("all", "Draw patterns", idempotent=True),
+    mcp=Tool("all", "Derive patterns", idempotent=True),
     http=("POST /v1/patterns/draw",),
     confined=True,
     growing=True,
     output=Output(text=messages.format_patterns),
 )
 async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> messages.PatternList:
-    """Draw patterns from episodes that went alike.
+    """Derive patterns from similar episodes.
 
-    Recording an episode does this too. Use it after episodes were imported, retracted or forgotten.
+    Recording an episode does this too. Run it after importing, retracting or forgetting episodes.
     """
     project = fields.project_name(ctx, request.project)
     await update_patterns(ctx, project)
@@ -147,7 +148,10 @@ OPERATIONS = (record_episode, list_episodes, list_patterns, draw_patterns)
 
 
 async def _list_units(ctx: Context, request: messages.RecordEpisode) -> list[str]:
-    """Named units are taken as they are: the work may have removed them, or have been done on another machine."""
+    """List the symbols that an episode touched.
+
+    Symbols named in the request are not validated: the task may have removed them, or may have run on another machine.
+    """
     units = request.at or []
     if request.since or (request.at is None and ctx.caller.folder and ctx.settings.code_enabled != "off"):
         touched = await load_code_jobs(ctx).list_touched(request.since)
@@ -158,12 +162,12 @@ async def _list_units(ctx: Context, request: messages.RecordEpisode) -> list[str
 def _find_pattern(tx: Tx, ctx: Context, name: str, project: str) -> str:
     fact = lookup.current(tx, lookup.resolve(tx, name, ctx.reach))
     if (fact.type, fact.project) != (model.PATTERN, project):
-        raise Invalid(f"fact {name} is no pattern of {project}", "`cortex pattern list` shows them")
+        raise Invalid(f"fact {name} is not a pattern of the project {project}", "`cortex pattern list` shows them")
     return fact.id
 
 
 async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list[WorkPattern]:
-    """The patterns by rank. Their stored figures may be outdated, so the evidence is counted again."""
+    """Read the patterns in order of rank. Their stored statistics may be outdated, so recount the evidence."""
 
     def read(tx: Tx) -> Iterator[WorkPattern]:
         now, filters = effective_now(tx, ctx.now()), fields.filters(ctx, projects, [], []).without_false()
@@ -181,7 +185,7 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
     return sorted(await ctx.database.read(lambda tx: list(read(tx))), key=lambda pattern: -pattern.rank)
 
 
-def _matches(item: Episode | PatternData, request: messages.ListEpisodes | messages.ListPatterns) -> bool:
+def _is_match(item: Episode | PatternData, request: messages.ListEpisodes | messages.ListPatterns) -> bool:
     if request.at is not None and not any(lies_within(unit, request.at) for unit in item.units):
         return False
     text = " ".join([item.task, *item.lessons, *item.units])

@@ -1,4 +1,4 @@
-"""Which anchors a stored or revised fact gets. They are settled before the command, as its id and time are."""
+"""The choice of anchors for a stored or revised fact, made before the journal command is built."""
 
 from typing import Annotated
 
@@ -22,18 +22,20 @@ UnitAddress = Annotated[str, Meta(min_length=1, max_length=1_000)]
 At = Annotated[
     list[UnitAddress],
     Meta(
-        description="Code that it is about: path:name, or a file. Default: what its text names.", max_length=ANCHORS_MAX
+        description="The code this fact describes: path:name, or a file. Default: symbols in its text.",
+        max_length=ANCHORS_MAX,
     ),
 ]
-Confirm = Annotated[bool, Meta(description="It still holds: anchor it to the code as that is now.")]
+Confirm = Annotated[bool, Meta(description="Confirm that the fact is still true of the current code.")]
 
 
 async def anchor_new(
     ctx: Context, command: FactsStored, named: list[list[str] | None]
 ) -> tuple[FactsStored, dict[int, str]]:
-    """The command with the anchors that were `named` for each fact. Except in a bulk load, the others get theirs.
+    """Add anchors to the facts of a command.
 
-    Also returns a note for each fact, by its position, that got none because code memory did not answer.
+    A fact gets the anchors in `named`. If it has none there, they are detected from its text, except in a bulk load.
+    Also return notes, by position, for the facts that got no anchors because code memory failed.
     """
     detect = len(named) <= STORED_COMPARED_MAX and ctx.code.has_workspaces(ctx.settings)
     if not detect and not any(named):
@@ -51,7 +53,7 @@ async def anchor_new(
 
 
 async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionContent) -> StoredFact:
-    """The answer to a store with its anchors. A duplicate keeps those that it has, and says how to change them."""
+    """Attach anchors to the response of a store. A duplicate keeps its anchors, and a note says how to change them."""
     shown = await attach_anchors(ctx, fact)
     if not (fact.duplicate and wanted.meta):
         return shown
@@ -66,33 +68,37 @@ async def describe_stored(ctx: Context, fact: StoredFact, wanted: RevisionConten
 async def anchor_revised(
     ctx: Context, before: Fact, after: RevisionContent, at: list[str] | None, *, restated: bool, confirm: bool
 ) -> RevisionContent:
-    """The revision with its anchors. Giving the text again confirms them; changing only tags or the like does not."""
+    """Add anchors to a revision. Passing the text again confirms them; changing only other fields does not."""
     records = stored.read_records(before.meta)
     if at is not None:
         return _add_records(after, await _cite_named(ctx, at) if at else [])
     if records and (restated or confirm):
-        kept = [one for one in records if not one.inferred or one.name.rpartition(".")[2] in after.content]
-        records = await _renew(ctx, records if after.content == before.content else kept, confirm=confirm)
+        still_mentioned = [one for one in records if not one.inferred or one.name.rpartition(".")[2] in after.content]
+        records = await _renew_records(
+            ctx, records if after.content == before.content else still_mentioned, confirm=confirm
+        )
     if (confirm or after.content != before.content) and all(record.inferred for record in records):
         cited = {record.address for record in records}
         try:
-            found = await _cite_mentioned(ctx, after, wait=confirm) if ctx.code.has_workspaces(ctx.settings) else []
+            mentioned = await _cite_mentioned(ctx, after, wait=confirm) if ctx.code.has_workspaces(ctx.settings) else []
         except CortexError:
             if confirm:
                 raise
-            found = []  # Correcting a text must not depend on code memory.
-        records = [*records, *(record for record in found if record.address not in cited)][:ANCHORS_MAX]
+            mentioned = []  # Correcting a text must not depend on code memory.
+        records = [*records, *(record for record in mentioned if record.address not in cited)][:ANCHORS_MAX]
     return _add_records(after, records)
 
 
-async def _renew(ctx: Context, records: list[AnchorRecord], *, confirm: bool) -> list[AnchorRecord]:
-    """The records as of now. A fresh one stays as it is, so that confirming twice makes one revision."""
+async def _renew_records(ctx: Context, records: list[AnchorRecord], *, confirm: bool) -> list[AnchorRecord]:
+    """Update anchor records to the current code. Fresh ones stay unchanged, so confirming twice adds one revision."""
     checked = {one.record: one for one in (await load_code_jobs(ctx).check(records, wait=confirm, renew=True)).checked}
     renewed = []
     for record in records:
         anchor = checked[record].anchor
         if confirm and anchor.state == "unchecked":
-            raise Unavailable(f"{record.address} cannot be confirmed: {anchor.reason}", "or clear the anchors")
+            raise Unavailable(
+                f"cannot confirm the anchor {record.address}: {anchor.reason}", "fix that, or clear the anchors"
+            )
         if not (confirm and anchor.state == "gone"):
             renewed.append(record if anchor.state == "fresh" else checked[record].renewed or record)
     return list(dict.fromkeys(renewed))
@@ -103,14 +109,20 @@ async def _cite_named(ctx: Context, names: list[str]) -> list[AnchorRecord]:
         fields.check_name("at", name)
     records = await load_code_jobs(ctx).cite_units(names)
     if len(records) > ANCHORS_MAX:
-        raise TooLarge(f"with overloads these are {len(records)} units", f"cite at most {ANCHORS_MAX}, by path:line")
+        raise TooLarge(
+            f"too many anchors: the names match {len(records)} symbols, including overloads",
+            f"name at most {ANCHORS_MAX}, as path:line",
+        )
     if not all(map(_is_storable, records)):
-        raise Invalid("the name or path of that unit looks like a secret", "cite another unit")
+        raise Invalid("the name or path of that symbol looks like a secret", "choose another symbol")
     return records
 
 
 async def _cite_mentioned(ctx: Context, fact: RevisionContent, *, wait: bool = False) -> list[AnchorRecord]:
-    """Episodes and turns of dialogues report the past, which no change of code makes untrue."""
+    """Return anchor records for the symbols that a fact mentions.
+
+    Episodes and conversation turns get none. They describe the past, so a code change cannot make them false.
+    """
     if fact.type == kept_sessions.TYPE or fact.thread is not None or not (names := find_mentions(fact.content)):
         return []
     records = list(filter(_is_storable, await load_code_jobs(ctx).cite_mentions(names, wait=wait)))[:ANCHORS_MAX]
@@ -119,7 +131,7 @@ async def _cite_mentioned(ctx: Context, fact: RevisionContent, *, wait: bool = F
 
 
 def _is_storable(record: AnchorRecord) -> bool:
-    """Imports and hubs refuse a fact with a secret anywhere in its `meta`."""
+    """Check that a record has no secret. Imports and hubs reject a fact with a secret anywhere in its `meta`."""
     return not refuse_secrets.holds_secret(msgspec.json.encode(record).decode())
 
 

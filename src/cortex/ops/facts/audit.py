@@ -1,4 +1,4 @@
-"""What could be tidied in a memory, or in an export of another one, each with the command that settles it."""
+"""The audit, which finds facts to clean up in the database or an export file and suggests a command for each."""
 
 import asyncio
 import json
@@ -38,7 +38,7 @@ from cortex.ops.operation import Cli, FileUse, Request, Tool, operation
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.index import vector_store
 
-# Facts compared with each other, and in what steps they are read.
+# The maximum number of facts that one audit compares, and the number read per transaction.
 AUDIT_FACTS_MAX = 20_000
 AUDIT_STEP_FACTS = 1_000
 FLAWS_SHOWN = 10
@@ -54,16 +54,19 @@ _LINKS = (
 
 
 class Audited(Struct, frozen=True, kw_only=True):
-    """A fact that a finding is about, by its id, or an entry by its place in the file. `says` is its beginning."""
+    """A fact that a finding refers to.
+
+    `id` is the fact's id, or the entry's position if a file was audited. `says` is the start of its text.
+    """
 
     id: str
     says: str
 
 
 class AuditSuggestion(Struct, frozen=True, kw_only=True):
-    """Something to settle, and the commands that do: all of `settle`, or the one that is right where they are `either`.
+    """A finding, with the commands that fix it in `settle`.
 
-    There are none for entries of a file.
+    If `either` is true, run only the command that applies. Otherwise run them all. Findings in files have no commands.
     """
 
     kind: Kind
@@ -75,7 +78,7 @@ class AuditSuggestion(Struct, frozen=True, kw_only=True):
 
 
 class AuditedProject(Struct, frozen=True, kw_only=True):
-    """How many facts of a project were looked at, and what was found among them."""
+    """The number of facts examined in a project, and the number of findings of each kind."""
 
     name: str
     facts: int
@@ -88,10 +91,10 @@ class AuditedProject(Struct, frozen=True, kw_only=True):
 
 
 class AuditReport(Struct, frozen=True, kw_only=True):
-    """What was found among the facts that were `looked_at`, of all that there are.
+    """The result of an audit. `looked_at` facts were examined, out of `facts` in total.
 
-    `findings` has the first of each kind in each project; the counts are those of all. With `next` as `before` another
-    audit goes on with older facts.
+    `findings` lists the first findings of each kind in each project, while the counts include all of them. Pass `next`
+    as `before` to continue with older facts.
     """
 
     looked_at: int
@@ -102,20 +105,20 @@ class AuditReport(Struct, frozen=True, kw_only=True):
 
 
 class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
-    """Look for what could be tidied."""
+    """Find facts that need cleaning up."""
 
     paths: (
         Annotated[
             list[fields.FilePath],
             Meta(
-                description="Files to look into instead, such as exports of mem0 or of the MCP memory server.",
+                description="Audit these files instead, such as exports from mem0 or the MCP memory server.",
                 max_length=limits.IMPORT_FILES_MAX,
             ),
         ]
         | None
     ) = None
     format: (
-        Annotated[str, Meta(description=f"Of the files: {', '.join(importers.FORMATS)}; found out unless given.")]
+        Annotated[str, Meta(description=f"The format of the files: {', '.join(importers.FORMATS)}. Default: detected.")]
         | None
     ) = None
     project: fields.Project | None = None
@@ -124,21 +127,26 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
         list[Kind], Meta(description="Only findings of these kinds.", max_length=len(audit_rules.KINDS))
     ] = []
     limit: Annotated[
-        int, Meta(description="How many findings of each kind are told for each project.", ge=1, le=limits.PAGE_MAX)
+        int, Meta(description="Maximum findings to list per kind and project.", ge=1, le=limits.PAGE_MAX)
     ] = FLAWS_SHOWN
     before: (
-        Annotated[str, Meta(description="`next` of the audit before: go on with older facts.", max_length=64)] | None
+        Annotated[
+            str, Meta(description="Continue with older facts: the `next` value of the previous audit.", max_length=64)
+        ]
+        | None
     ) = None
 
     def check(self) -> None:
-        """Raise Invalid for what files have no use for."""
+        """Raise Invalid for a format without files, or for files with options that apply only to the database."""
         if self.format is not None and not self.paths:
-            raise Invalid("a format is given and no file", "name the files, or leave it out")
+            raise Invalid(
+                "`format` applies only to files, but no file was specified", "name the files, or leave it out"
+            )
         if self.paths and (self.before is not None or self.all_projects or self.project is not None):
-            raise Invalid("files are in no project", "leave out the projects")
+            raise Invalid("`project`, `all_projects` and `before` do not apply to files", "leave them out")
 
     def opens(self, usual: FileUse) -> FileUse:
-        """Files of others are looked into without a memory."""
+        """Return "unused" when auditing files, which needs no database."""
         return "unused" if self.paths else usual
 
 
@@ -154,30 +162,31 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     heavy=True,
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
-    """Find secrets, contradictions, duplicates, junk, stale facts and updates, each with a command to settle it.
+    """Find secrets, contradictions, duplicates and other clutter.
 
-    Nothing is changed. The newest facts are compared with each other; the answer says how many, and how to go on.
+    Also finds junk, stale facts and likely updates, and suggests a command to fix each. Changes nothing. The newest
+    facts are compared with each other; the result says how many, and how to continue.
     """
     if request.paths:
-        looked = await asyncio.to_thread(_entries, request.paths, request.format, ctx.now())
+        sample = await asyncio.to_thread(_read_file_sample, request.paths, request.format, ctx.now())
     else:
-        looked = await _facts(ctx, request)
-    found = await asyncio.to_thread(lambda: list(audit_rules.audit(looked.statements, looked.now)))
+        sample = await _read_fact_sample(ctx, request)
+    findings = await asyncio.to_thread(lambda: list(audit_rules.audit(sample.statements, sample.now)))
     if not request.paths and (not request.kinds or "stale" in request.kinds):
-        found = await _add_outdated(ctx, found, looked.statements, looked.now)
+        findings = await _add_outdated(ctx, findings, sample.statements, sample.now)
     if not request.paths and (not request.kinds or "update" in request.kinds):
         await ctx.semantic_index.link_before_read(embeds=False)
-        ids = json.dumps([each.id for each in looked.statements if each.holds])
+        ids = json.dumps([each.id for each in sample.statements if each.holds])
         links: list[Any] = await ctx.database.read(lambda tx: tx.execute(_LINKS, (ids,)).fetchall())
-        found += list(audit_rules.report_links(looked.statements, links, found))
-    return _report(request, looked, found)
+        findings += list(audit_rules.report_links(sample.statements, links, findings))
+    return _build_report(request, sample, findings)
 
 
 @dataclass(frozen=True)
-class _Looked:
-    """What was looked at, the newest first, and what time it was.
+class _Sample:
+    """The statements to audit, newest first, and the time of the audit.
 
-    `total` is how much is believed in all; from the fact `following` another audit goes on.
+    `total` counts all unretracted facts. `following` is the fact after which the next audit continues.
     """
 
     statements: list[AuditedText]
@@ -186,60 +195,64 @@ class _Looked:
     following: str | None = None
 
 
-async def _facts(ctx: Context, request: AuditFacts) -> _Looked:
-    narrow = fields.filters(ctx, fields.search_projects(ctx, request.project, every=request.all_projects), [], [])
+async def _read_fact_sample(ctx: Context, request: AuditFacts) -> _Sample:
+    filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=request.all_projects), [], [])
     now = await ctx.database.read(lambda tx: effective_now(tx, ctx.now()))
     before: int | None = limits.SEQ_MAX
     if request.before is not None:
-        before = await ctx.database.read(partial(_row, name=request.before, reach=ctx.reach))
+        before = await ctx.database.read(partial(_find_row, name=request.before, reach=ctx.reach))
     statements: list[AuditedText] = []
-    believed: list[str] = []
-    while before is not None and len(believed) < AUDIT_FACTS_MAX:
-        read, before = await ctx.database.read(partial(_step, narrow=narrow, now=now, before=before))
+    unretracted: list[str] = []
+    while before is not None and len(unretracted) < AUDIT_FACTS_MAX:
+        read, before = await ctx.database.read(partial(_read_batch, filters=filters, now=now, before=before))
         statements += read
-        believed += [each.id for each in read if each.believed]
-        ctx.progress(len(believed), 0, "looking at facts")
+        unretracted += [each.id for each in read if each.believed]
+        ctx.progress(len(unretracted), 0, "examining facts")
     if before is None and request.before is None:
-        return _Looked(statements, now, len(believed))
-    # Counting reads every row: only where there are more than were looked at.
-    total = await ctx.database.read(partial(lookup.count, filters=narrow))
-    return _Looked(statements, now, total, None if before is None else believed[-1])
+        return _Sample(statements, now, len(unretracted))
+    # Counting reads every row, so do it only if the audit did not cover all facts.
+    total = await ctx.database.read(partial(lookup.count, filters=filters))
+    return _Sample(statements, now, total, None if before is None else unretracted[-1])
 
 
-def _row(tx: Tx, name: str, reach: ProjectAccess) -> int:
+def _find_row(tx: Tx, name: str, reach: ProjectAccess) -> int:
     return lookup.row_of(tx, lookup.current(tx, lookup.resolve(tx, name, reach)))
 
 
-def _step(tx: Tx, narrow: lookup.Filters, now: str, before: int) -> tuple[list[AuditedText], int | None]:
-    """The statements of the next revisions, and the row below which others follow."""
-    read = lookup.revisions(tx, narrow, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
+def _read_batch(tx: Tx, filters: lookup.Filters, now: str, before: int) -> tuple[list[AuditedText], int | None]:
+    """Read the next batch of statements. Also return the row to continue from, or None at the end."""
+    revisions = lookup.revisions(tx, filters, TimeView(now), before=before, limit=AUDIT_STEP_FACTS)
     rows, statements = [], []
-    for each in read:
-        rows.append(each.row_id)
-        statement = _of_fact(each, _telling(tx, each.fact.id), _read_vector(tx, each) if each.holds else None)
-        if (statement.believed and not captured.is_candidate(each.fact)) or statement.secret:
+    for revision in revisions:
+        rows.append(revision.row_id)
+        statement = _convert_revision(
+            revision,
+            _find_secret_vote_reason(tx, revision.fact.id),
+            _read_vector(tx, revision) if revision.holds else None,
+        )
+        if (statement.believed and not captured.is_candidate(revision.fact)) or statement.secret:
             statements.append(statement)
     return statements, rows[-1] if len(rows) == AUDIT_STEP_FACTS else None
 
 
 def _read_vector(tx: Tx, revision: lookup.Revision) -> StoredVector | None:
-    """The vector of a revision that was embedded as one passage, by a model that knows its language."""
+    """Return a revision's vector if it was embedded as a single passage, by a model that supports its language."""
     rows: list[Any] = tx.execute(_VECTORS, (revision.row_id,)).fetchall()
-    # To the English model any two texts of another language look alike.
+    # The English model gives similar vectors to any two texts in another language.
     if len(rows) != 1 or (rows[0][2] == model_files.ENGLISH.version and is_foreign(revision.fact.content)):
         return None
     return StoredVector(*rows[0][:2])
 
 
-def _telling(tx: Tx, fact: str) -> str:
-    """The first reason of a vote on a fact in which there is a secret."""
+def _find_secret_vote_reason(tx: Tx, fact: str) -> str:
+    """Return the first vote reason on a fact that contains a secret, or an empty string."""
     reasons: Any = tx.execute("SELECT reason FROM vote_reason WHERE fact = ?", (fact,))
     return next((reason for (reason,) in reasons if refuse_secrets.holds_secret(reason)), "")
 
 
-def _of_fact(held: lookup.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
-    """What a fact says, and what a vote on it does: that goes with it when it is forgotten."""
-    fact = held.fact
+def _convert_revision(revision: lookup.Revision, reason: str, vector: StoredVector | None) -> AuditedText:
+    """Build the statement for a fact. It includes a vote's reason, because forgetting the fact erases that too."""
+    fact = revision.fact
     return audit_rules.audited_text(
         id=fact.id,
         project=fact.project,
@@ -249,27 +262,27 @@ def _of_fact(held: lookup.Revision, reason: str, vector: StoredVector | None) ->
         until=fact.valid_until,
         recorded_at=fact.recorded_at,
         believed=fact.retired_at is None,
-        holds=held.holds and not is_resolved_false(fact),
-        confirmed=fact.revision > 1 or held.voted,
-        apart=held.apart,
+        holds=revision.holds and not is_resolved_false(fact),
+        confirmed=fact.revision > 1 or revision.voted,
+        apart=revision.apart,
         document=document_names.document(fact.key, fact.source),
         standing=fact.consensus_score,
         vector=vector,
     )
 
 
-def _entries(paths: list[str], form: str | None, now: str) -> _Looked:
-    """The first entries of files, as a memory would have them: of each slot only the latest value is true."""
+def _read_file_sample(paths: list[str], file_format: str | None, now: str) -> _Sample:
+    """Read the first entries of the files. As in the database, only the latest value of each fact key is current."""
     statements: list[AuditedText] = []
     total = 0
     for path in map(Path, paths):
-        for item in _items(path, form):
+        for item in _read_items(path, file_format):
             total += 1
             if total <= AUDIT_FACTS_MAX:
-                statements.append(_of_item(item, path.name, now))
+                statements.append(_convert_item(item, path.name, now))
     begun = sorted((each for each in statements if each.holds and each.key), key=lambda each: each.since)
     latest = {(each.project, each.key): each for each in begun}
-    return _Looked(
+    return _Sample(
         [
             each if each.key is None or latest.get((each.project, each.key)) is each else replace(each, holds=False)
             for each in reversed(statements)
@@ -279,12 +292,12 @@ def _entries(paths: list[str], form: str | None, now: str) -> _Looked:
     )
 
 
-def _items(path: Path, form: str | None) -> Iterator[Item]:
-    read = importers.read(path, form or importers.detect(path), name=path.name)
-    return (entry for entry in read if isinstance(entry, Item))
+def _read_items(path: Path, file_format: str | None) -> Iterator[Item]:
+    entries = importers.read(path, file_format or importers.detect(path), name=path.name)
+    return (entry for entry in entries if isinstance(entry, Item))
 
 
-def _of_item(item: Item, file: str, now: str) -> AuditedText:
+def _convert_item(item: Item, file: str, now: str) -> AuditedText:
     since = item.valid_from or now
     return audit_rules.audited_text(
         id=item.where,
@@ -298,10 +311,10 @@ def _of_item(item: Item, file: str, now: str) -> AuditedText:
     )
 
 
-def _report(request: AuditFacts, looked: _Looked, found: list[AuditFinding]) -> AuditReport:
-    wanted = [flaw for flaw in found if not request.kinds or flaw.kind in request.kinds]
+def _build_report(request: AuditFacts, sample: _Sample, findings: list[AuditFinding]) -> AuditReport:
+    wanted = [flaw for flaw in findings if not request.kinds or flaw.kind in request.kinds]
     wanted.sort(key=lambda flaw: (flaw.about[0].project, audit_rules.KINDS.index(flaw.kind)))
-    told: list[AuditSuggestion] = []
+    suggestions: list[AuditSuggestion] = []
     counts: Counter[tuple[str, Kind]] = Counter()
     listed: Counter[tuple[str, Kind]] = Counter()
     for flaw in wanted:
@@ -309,13 +322,13 @@ def _report(request: AuditFacts, looked: _Looked, found: list[AuditFinding]) -> 
         counts[place] += 1
         if listed[place] < request.limit and (request.kinds or not flaw.is_minor):
             listed[place] += 1
-            told.append(_to_settle(flaw, commands=not request.paths))
+            suggestions.append(_build_suggestion(flaw, commands=not request.paths))
     looked_at: Counter[str] = Counter()
-    for each in looked.statements:
+    for each in sample.statements:
         looked_at[each.project] += each.believed
     return AuditReport(
         looked_at=looked_at.total(),
-        facts=looked.total,
+        facts=sample.total,
         projects=[
             AuditedProject(
                 name=name,
@@ -329,64 +342,67 @@ def _report(request: AuditFacts, looked: _Looked, found: list[AuditFinding]) -> 
             )
             for name in sorted(looked_at)
         ],
-        findings=told,
-        next=looked.following,
+        findings=suggestions,
+        next=sample.following,
     )
 
 
-def _commands(going: AuditedText, flaw: AuditFinding) -> list[str]:
-    """What lets a fact go. One from a document would come back with the next import: that is to be changed."""
+def _list_removal_commands(statement: AuditedText, flaw: AuditFinding) -> list[str]:
+    """List the commands that remove a fact.
+
+    For a fact from a document, suggest editing the document, because the next import would bring the fact back.
+    """
     newer = flaw.about[0]
     if flaw.kind == "secret":
-        # What is retracted can still be read in the history; what is forgotten is gone.
-        own = f"cortex forget {short(going.id)}"
-    elif not going.holds and going.since < newer.since:
-        # It was true until the newer one began, and stays so.
-        own = f"cortex revise {short(going.id)} --valid-until {newer.since}"
+        # A retracted fact stays readable in the history, so a secret must be forgotten.
+        command = f"cortex forget {short(statement.id)}"
+    elif not statement.holds and statement.since < newer.since:
+        # The fact was true until the newer one began, so end it instead of retracting it.
+        command = f"cortex revise {short(statement.id)} --valid-until {newer.since}"
     else:
-        own = f"cortex retract {short(going.id)}"
-    path = going.document
-    # A file of another repository lies who knows where; and a name with a secret in it is not told.
+        command = f"cortex retract {short(statement.id)}"
+    path = statement.document
+    # The location of another repository's file is unknown, and a path that contains a secret must not be shown.
     if path is None or ":" in path or credentials.find(path):
-        return [own]
-    return [own, edit_command(path)] if flaw.kind == "secret" else [edit_command(path)]
+        return [command]
+    return [command, edit_command(path)] if flaw.kind == "secret" else [edit_command(path)]
 
 
 def edit_command(path: str) -> str:
-    """The command that opens a document.
+    """Build the shell command that opens a document in the editor.
 
-    Agents can make up names, and editors run what some begin with: `+!reboot`.
+    Agents choose these paths, and some editors execute an argument such as `+!reboot`, so odd names get a `./` prefix.
     """
     home = "~/" if path.startswith("~/") else ""
-    here = "" if home or re.match(r"[\w./]", path) else "./"
-    return f"$EDITOR {home}{shlex.quote(here + path.removeprefix(home))}"
+    prefix = "" if home or re.match(r"[\w./]", path) else "./"
+    return f"$EDITOR {home}{shlex.quote(prefix + path.removeprefix(home))}"
 
 
-def _to_settle(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
-    going = [command for each in flaw.may_go for command in _commands(each, flaw)]
+def _build_suggestion(flaw: AuditFinding, *, commands: bool) -> AuditSuggestion:
+    fixes = [command for each in flaw.may_go for command in _list_removal_commands(each, flaw)]
     if flaw.by_code:
-        going = [f"cortex revise {short(flaw.about[0].id)} --confirm", *going]
+        fixes = [f"cortex revise {short(flaw.about[0].id)} --confirm", *fixes]
     elif flaw.kind == "update":
         later, earlier = flaw.about
         replace_it = f"cortex revise {short(later.id)} --replaces {short(earlier.id)}"
-        going = _commands(earlier, flaw) if earlier.document else [replace_it]
+        fixes = _list_removal_commands(earlier, flaw) if earlier.document else [replace_it]
     elif flaw.kind == "stale":
-        # A vote says that it still holds.
-        going = [f"cortex vote {short(flaw.about[0].id)} +1", *going]
+        # A +1 vote records that the fact is still true.
+        fixes = [f"cortex vote {short(flaw.about[0].id)} +1", *fixes]
     return AuditSuggestion(
         kind=flaw.kind,
         project=flaw.about[0].project,
         why=flaw.why,
         facts=[Audited(id=each.id, says=each.shown) for each in flaw.about],
-        settle=going if commands else [],
+        settle=fixes if commands else [],
         either=not flaw.all_go,
     )
 
 
 async def _add_outdated(
-    ctx: Context, found: list[AuditFinding], statements: Sequence[AuditedText], now: str
+    ctx: Context, findings: list[AuditFinding], statements: Sequence[AuditedText], now: str
 ) -> list[AuditFinding]:
-    """The findings, after one for each statement whose code changed or is gone. That replaces one about its age."""
+    """Prepend a finding for each fact whose code changed or is gone. It replaces any finding about that fact's age."""
     holding = {statement.id: statement for statement in statements if statement.holds}
     filters = Filters(projects=tuple({statement.project for statement in holding.values()}), reach=ctx.reach)
     facts = await ctx.database.read(lambda tx: stored.find_anchored(tx, filters, TimeView(now)))
@@ -397,4 +413,4 @@ async def _add_outdated(
             outdated[fact.id] = AuditFinding(
                 kind="stale", why=f"its code changed: {changes}", about=about, may_go=about, all_go=False, by_code=True
             )
-    return [*outdated.values(), *(one for one in found if one.kind != "stale" or one.about[0].id not in outdated)]
+    return [*outdated.values(), *(one for one in findings if one.kind != "stale" or one.about[0].id not in outdated)]

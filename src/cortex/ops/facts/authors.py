@@ -1,4 +1,4 @@
-"""Who changed a fact: the name that the caller gave, and the API key that it used."""
+"""The authorship of changes to a fact: the caller's name and the API key that it used."""
 
 from typing import Annotated, Any
 
@@ -10,35 +10,35 @@ from cortex.ledger import attribution
 
 
 class AuthorKey(Struct, frozen=True, kw_only=True):
-    """The API key with which a change reached this memory."""
+    """The API key that was used for a change."""
 
     id: str
     name: str
-    synced: Annotated[bool, Meta(description="Whether a device brought the change through sync.")]
+    synced: Annotated[bool, Meta(description="True if the change came from a device through sync.")]
 
     def describe(self) -> str:
-        """The key in words, to follow the author's name."""
+        """Describe the key in a phrase that follows the author's name."""
         return f"{'synced with' if self.synced else 'with'} API key {self.name}"
 
 
 class FactChange(Struct, frozen=True, kw_only=True):
-    """One change of a fact. `actor` is the name that the caller gave."""
+    """One change to a fact. `actor` is the name that the caller declared."""
 
-    kind: Annotated[str, Meta(description="fact, revise, retract, settle or erase.")]
-    revision: Annotated[int | None, Meta(description="The revision that it wrote, if any.")]
+    kind: Annotated[str, Meta(description="The kind of change: fact, revise, retract, settle or erase.")]
+    revision: Annotated[int | None, Meta(description="The revision that the change created, if any.")]
     actor: str
     at: str
     api_key: Annotated[AuthorKey | None, Meta(description="Null if no API key is on record.")]
 
 
 def find_author_key(tx: Tx, origin: str, idx: int) -> AuthorKey | None:
-    """The API key of a ledger entry, if one is on record."""
+    """Return the API key recorded for a ledger entry, if any."""
     key = attribution.find_key(tx, origin, idx)
     return None if key is None else AuthorKey(id=key.id, name=key.name, synced=key.synced)
 
 
 def list_changes(tx: Tx, fact_id: str) -> list[FactChange]:
-    """The changes of a fact, oldest first."""
+    """List the changes to a fact, oldest first."""
     rows: list[Any] = tx.execute(
         "SELECT iif(t.kind = 'retract' AND t.digest IS NOT NULL, 'settle', t.kind), r.number, t.actor, t.ts, l.origin,"
         " t.idx FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"

@@ -1,4 +1,4 @@
-"""The commands: decided changes as plain data, applied the same way on every machine and on replay."""
+"""Journal commands for facts. They are plain data, so they have the same effect on every machine and on replay."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -45,10 +45,11 @@ def name_position(number: int, *, is_batch: bool = True) -> Iterator[None]:
 
 
 class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="facts_stored"):
-    """Facts of one request: all are kept, or none.
+    """The command that stores the facts of one request atomically.
 
-    `compared_by` and `notes` are for the answer to a single store, which an idempotency key keeps in this transaction.
-    `reach` has the caller's project patterns, which limit which other facts an error may name.
+    `compared_by` and `notes` belong to the response of a single store. They are here because an idempotency key saves
+    that response in the same transaction. `reach` holds the caller's project patterns, which limit the other facts that
+    an error may name.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -59,32 +60,34 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
-        # A bulk load does not pay for being compared, nor for what others are compared by.
+        # Bulk loads skip comparison and fingerprinting, for speed.
         if len(self.facts) > STORED_COMPARED_MAX:
             return self._store_bulk(tx, log)
-        said = [near_duplicates.fingerprint(new.content) for new in self.facts]
-        before_all = [slots.current(tx, new.project, new.key, log.ts) for new in self.facts]
-        kept, ended = [], []
-        for number, (new, of) in enumerate(zip(self.facts, said, strict=True)):
+        fingerprints = [near_duplicates.fingerprint(new.content) for new in self.facts]
+        previous_holders = [slots.current(tx, new.project, new.key, log.ts) for new in self.facts]
+        inserted, ended = [], []
+        for number, (new, fingerprint) in enumerate(zip(self.facts, fingerprints, strict=True)):
             with name_position(number, is_batch=len(self.facts) > 1):
-                kept.append(facts.insert(tx, log, new, of))
-                ended.append(self._succeed(tx, log, new, kept[-1].fact.id, duplicate=kept[-1].duplicate))
-        # Once all are there, so that facts of one request are told of each other.
+                inserted.append(facts.insert(tx, log, new, fingerprint))
+                ended.append(
+                    self._replace_predecessors(tx, log, new, inserted[-1].fact.id, duplicate=inserted[-1].duplicate)
+                )
+        # Compare only after all inserts, so that facts in the same request are compared with each other.
         view = TimeView(as_of=log.ts)
-        begun = {one.fact.project for one in kept if one.new_project}
+        new_projects = {one.fact.project for one in inserted if one.new_project}
         answers = [
             stored_fact(
                 fact,
                 duplicate=duplicate,
-                new_project=fact.project in begun,
-                similar_to=near_duplicates.similar_to_stored(tx, fact, row_id, project_id, of, view),
+                new_project=fact.project in new_projects,
+                similar_to=near_duplicates.similar_to_stored(tx, fact, row_id, project_id, fingerprint, view),
                 contradicts=near_duplicates.find_contradicting(tx, fact),
                 personal=new.personal,
                 slot_before=before,
                 slot_now=slots.current(tx, fact.project, fact.key, log.ts),
             )
-            for new, of, before, (fact, row_id, project_id, duplicate, _) in zip(
-                self.facts, said, before_all, kept, strict=True
+            for new, fingerprint, before, (fact, row_id, project_id, duplicate, _) in zip(
+                self.facts, fingerprints, previous_holders, inserted, strict=True
             )
         ]
         answers = [_add_succession(tx, log, *pair) for pair in zip(answers, ended, strict=True)]
@@ -98,20 +101,20 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     def _store_bulk(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         answers: list[StoredFact] = []
         try:
-            answers.extend(_answer_bulk(tx, log, one) for one in bulk_insert.insert_all(tx, log, self.facts))
+            answers.extend(_build_bulk_response(tx, log, one) for one in bulk_insert.insert_all(tx, log, self.facts))
         except CortexError as error:
             error.message = f"facts[{len(answers)}]: {error.message}"
             raise
         for number, (new, answer) in enumerate(zip(self.facts, answers, strict=True)):
             with name_position(number):
-                ended = self._succeed(tx, log, new, answer.id, duplicate=answer.duplicate)
+                ended = self._replace_predecessors(tx, log, new, answer.id, duplicate=answer.duplicate)
             answers[number] = _add_succession(tx, log, answer, ended)
         return answers
 
-    def _succeed(
+    def _replace_predecessors(
         self, tx: Tx, log: LogAppender, new: RevisionContent, fact_id: str, *, duplicate: bool
     ) -> list[ChainFact]:
-        """Let a stored fact take the place of its key's previous value and of the facts that it replaces."""
+        """End the facts that a stored fact replaces, and take over the pin from its key's previous value."""
         if new.key is not None and not duplicate:
             pins.pass_pin_by_key(tx, log, fact_id, new.project)
         if not new.replaces:
@@ -129,7 +132,7 @@ def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[Chai
     return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id))
 
 
-def _answer_bulk(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:
+def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:
     new = result.written
     if result.duplicate_of is None:
         shown = lookup.decode_row((new.id, new.project, *said_by(new), log.ts, None, 1, log.actor, False, None))
@@ -142,7 +145,7 @@ def _answer_bulk(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> St
 
 
 def _add_texts(tx: Tx, fact: StoredFact) -> StoredFact:
-    """The answer with the texts of the value that it replaced and of its near duplicates."""
+    """Add the texts of the replaced value and of the near duplicates to a response."""
     if fact.slot_before is not None and fact.slot_before != fact.slot_now == fact.id:
         fact = structs.replace(fact, replaces=next(iter(lookup.read_nearby(tx, [fact.slot_before])), None))
     if fact.similar_to:
@@ -151,7 +154,10 @@ def _add_texts(tx: Tx, fact: StoredFact) -> StoredFact:
 
 
 class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_revised"):
-    """A fact's content replaced, if it is still at `if_revision`. With `is_unchanged` it only ends other facts."""
+    """The command that revises a fact if it is still at `if_revision`.
+
+    With `is_unchanged`, it only ends the facts that this fact replaces.
+    """
 
     order: ClassVar[Order] = "gossip"
 
@@ -179,7 +185,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
 
 
 class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_retracted"):
-    """The belief in a fact ended."""
+    """The command that retracts a fact."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -188,8 +194,8 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
     reach: tuple[str, ...] | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> ChangedFact:
-        held = lookup.current(tx, self.fact_id)
-        before = slots.current(tx, held.project, held.key, log.ts)
+        current = lookup.current(tx, self.fact_id)
+        before = slots.current(tx, current.project, current.key, log.ts)
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         now = slots.current(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach))
@@ -197,7 +203,7 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
 
 
 class Erased(Struct, frozen=True, kw_only=True):
-    """What an erasure came to."""
+    """The result of erasing a fact."""
 
     revisions: int
     entry: int
@@ -205,7 +211,7 @@ class Erased(Struct, frozen=True, kw_only=True):
 
 
 class FactErased(Command[Erased], frozen=True, kw_only=True, tag="fact_erased"):
-    """Text, salt and index rows of a fact deleted."""
+    """The command that deletes a fact's text, salt and index rows."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -217,7 +223,10 @@ class FactErased(Command[Erased], frozen=True, kw_only=True, tag="fact_erased"):
 
 
 class ProjectRenamed(Command[int], frozen=True, kw_only=True, tag="project_renamed"):
-    """A project's name changed; returns how many facts it has. With `join` it takes in a project of the new name."""
+    """The command that renames a project and returns its number of facts.
+
+    With `join`, it merges the project with an existing one that has the new name.
+    """
 
     order: ClassVar[Order] = "gossip"
 
@@ -238,7 +247,7 @@ class ProjectRenamed(Command[int], frozen=True, kw_only=True, tag="project_renam
 
 
 class ImportAdvanced(Command[import_runs.ImportRun], frozen=True, kw_only=True, tag="import_advanced"):
-    """The next items of an imported file, and how far the import got: both or neither."""
+    """The command that stores the next items of an imported file together with the import's position."""
 
     order: ClassVar[Order] = "gossip"
 

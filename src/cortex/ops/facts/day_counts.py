@@ -1,4 +1,4 @@
-"""The operation that says from which times the facts are, for a scale to choose a time on."""
+"""The operation that counts facts per day, for drawing a timeline."""
 
 from typing import Annotated
 
@@ -14,24 +14,26 @@ DAYS_MAX = 10_000
 
 
 class DayCount(Struct, frozen=True, kw_only=True):
-    """How many facts began to be true on one day (UTC)."""
+    """The number of facts that became valid on one day (UTC)."""
 
     day: str
     facts: int
 
 
 class DayCounts(Struct, frozen=True, kw_only=True):
-    """The days on which facts began to be true, oldest first."""
+    """The days on which facts became valid, oldest first."""
 
     days: list[DayCount]
 
 
 class CountDays(Request[DayCounts], frozen=True, kw_only=True):
-    """Count facts by the day on which they began to be true."""
+    """Count facts by the day on which they became valid."""
 
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
-    limit: Annotated[int, Meta(description="How many days at most, the last ones.", ge=1, le=DAYS_MAX)] = DAYS_MAX
+    limit: Annotated[int, Meta(description="Maximum number of days. The latest are returned.", ge=1, le=DAYS_MAX)] = (
+        DAYS_MAX
+    )
 
 
 @operation(
@@ -43,20 +45,23 @@ class CountDays(Request[DayCounts], frozen=True, kw_only=True):
     confined=True,
 )
 async def count_days(ctx: Context, request: CountDays) -> DayCounts:
-    """On which days facts began to be true, and how many. In a large memory that is estimated from some of them."""
+    """Count facts by the day on which they became valid.
+
+    In a large database, the counts are estimated from a sample.
+    """
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
     within, bindings = ctx.caller.grant.reach.condition("name")
-    asked = {**bindings, "name": names and names[0], "days": request.limit}
-    looked = f"project_id IN (SELECT id FROM project WHERE (:name IS NULL OR name = :name) AND {within})"
+    parameters = {**bindings, "name": names and names[0], "days": request.limit}
+    scope = f"project_id IN (SELECT id FROM project WHERE (:name IS NULL OR name = :name) AND {within})"
 
     def run(tx: Tx) -> DayCounts:
-        # The index has project and id: only every so many rows are read themselves.
-        held = integer(tx, f"SELECT count(*) FROM revision WHERE {looked}", asked)
-        step = max(1, held // DAYS_FACTS_MAX)
+        # The index covers project and id, so only every `step`th row has to be read from the table.
+        total = integer(tx, f"SELECT count(*) FROM revision WHERE {scope}", parameters)
+        step = max(1, total // DAYS_FACTS_MAX)
         rows = tx.execute(
-            f"SELECT substr(valid_from, 1, 10) AS day, count(*) * :step FROM revision WHERE {looked} AND id % :step = 0"
+            f"SELECT substr(valid_from, 1, 10) AS day, count(*) * :step FROM revision WHERE {scope} AND id % :step = 0"
             " GROUP BY day ORDER BY day DESC LIMIT :days",
-            {**asked, "step": step},
+            {**parameters, "step": step},
         ).fetchall()
         return DayCounts(days=[DayCount(day=str(day), facts=int(count)) for day, count in reversed(rows)])
 

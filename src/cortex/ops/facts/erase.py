@@ -1,4 +1,4 @@
-"""Erasing facts for good: from the database, its index, the raw files and the receipts of votes on them."""
+"""Permanent erasure of facts from the database, its indexes, its raw files and the receipts of votes."""
 
 import asyncio
 from collections.abc import Sequence
@@ -28,15 +28,15 @@ from cortex.settings import Settings
 from cortex.votes import log as logs
 from cortex.votes.receipts.comparison import drop_reasons
 
-# Facts erased in one transaction; other writers get their turn in between.
+# Facts erased per transaction. Other writers can run between batches.
 ERASE_BATCH_FACTS = 250
-# Of many facts, so many are searched for in the raw files afterwards: each sample costs a pass over the file.
 RESIDENT_STOP_SECONDS = 3
+# After a bulk erasure, only this many facts are searched for in the raw files. Each costs a pass over the file.
 SAMPLED_FACTS = 8
 
 
 class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):
-    """Text, salt and index rows of several facts deleted."""
+    """The command that deletes the text, salt and index rows of several facts."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -47,7 +47,7 @@ class FactsErased(Command[None], frozen=True, kw_only=True, tag="facts_erased"):
 
 
 class ErasureCleanup(Struct, frozen=True):
-    """How far erased facts are gone from the raw files; the fields are those of a ForgetReceipt."""
+    """The result of removing erased facts from the raw files. The fields are those of ForgetReceipt."""
 
     state: Literal["erased", "scrubbed"]
     residue: int
@@ -57,13 +57,13 @@ class ErasureCleanup(Struct, frozen=True):
 
 
 async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
-    """Erase every revision of a fact, and say what of it may still be found."""
+    """Erase every revision of a fact, and report any traces that may remain."""
     patterns = await ctx.database.read(lambda tx: find_drawn_from(tx, [fact_id], ctx.reach))
-    samples = await _prepare(ctx, [*patterns, fact_id])
-    if patterns:  # they quote the episode, and go first: without it they could not be found again
+    samples = await _prepare_erasure(ctx, [*patterns, fact_id])
+    if patterns:  # Patterns quote the episode. Erase them first, because only the episode leads to them.
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(patterns)))
     erased = await ctx.journal.commit(FactErased(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id))
-    cleanup = await _confirm(ctx, await _clean_up(ctx, [*patterns, fact_id], samples), patterns)
+    cleanup = await _confirm_erasures(ctx, await _clean_up(ctx, [*patterns, fact_id], samples), patterns)
     return ForgetReceipt(
         id=fact_id,
         state=cleanup.state,
@@ -78,24 +78,24 @@ async def erase_fact(ctx: Context, fact_id: str) -> ForgetReceipt:
 
 
 async def erase_facts(ctx: Context, fact_ids: Sequence[str]) -> ErasureCleanup:
-    """Erase facts batch by batch and clean the raw files once. After an interruption the rest is still there."""
+    """Erase facts in batches, then clean the raw files once. If interrupted, the remaining facts stay intact."""
     patterns = await ctx.database.read(lambda tx: find_drawn_from(tx, fact_ids, ctx.reach))
     fact_ids = [*patterns, *fact_ids]
-    samples = await _prepare(ctx, fact_ids)
+    samples = await _prepare_erasure(ctx, fact_ids)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
         await ctx.journal.commit(FactsErased(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
         ctx.progress(start + len(batch), len(fact_ids), "erasing")
-    return await _confirm(ctx, await _clean_up(ctx, fact_ids, samples), patterns)
+    return await _confirm_erasures(ctx, await _clean_up(ctx, fact_ids, samples), patterns)
 
 
 async def scrub_erased(ctx: Context, samples: Sequence[erasure.Sample] = ()) -> ErasureCleanup:
-    """Clean caches, receipts and the raw files after taking in erasures from another node."""
+    """Clean caches, receipts and the raw files after receiving erasures from another node."""
     return await _clean_up(ctx, await ctx.database.read(erasure.unscrubbed), tuple(samples))
 
 
-async def _confirm(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str]) -> ErasureCleanup:
-    """Send the erasures to the other nodes now, and say which have them. A hub cannot call its devices."""
+async def _confirm_erasures(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str]) -> ErasureCleanup:
+    """Send the erasures to the other nodes now, and report which confirmed them. A hub cannot contact its devices."""
     peers = await ctx.sync.confirm_changes()
     devices = await ctx.database.read(hub_state.list_devices)
     unconfirmed = [*peers.unconfirmed, *devices]
@@ -103,13 +103,13 @@ async def _confirm(ctx: Context, cleanup: ErasureCleanup, patterns: Sequence[str
     if unconfirmed:
         notes += await ctx.database.read(lambda tx: explain_unconfirmed(tx, peers.unconfirmed, ctx.now()))
     if patterns:
-        notes.append(f"Also erased: {counted(len(patterns), 'pattern')} drawn from it; see `cortex pattern draw`")
+        notes.append(f"Also erased: {counted(len(patterns), 'pattern')} derived from it; see `cortex pattern draw`")
     note = ". ".join([*notes, cleanup.note])
     return structs.replace(cleanup, note=note, confirmed=peers.confirmed, unconfirmed=unconfirmed)
 
 
-async def _prepare(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasure.Sample, ...]:
-    # Before the facts are erased: a crash in between leaves the facts, and receipts without their reasons.
+async def _prepare_erasure(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasure.Sample, ...]:
+    # Drop the reasons first. After a crash the facts then still exist, and can be forgotten again.
     await _drop_reasons(ctx, fact_ids)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         batch = fact_ids[start : start + ERASE_BATCH_FACTS]
@@ -119,32 +119,34 @@ async def _prepare(ctx: Context, fact_ids: Sequence[str]) -> tuple[erasure.Sampl
 
 
 async def _clean_up(ctx: Context, fact_ids: Sequence[str], samples: tuple[erasure.Sample, ...]) -> ErasureCleanup:
-    # A second time: a vote may have come in between. From now on there is none.
+    # Drop the reasons again, because a vote may have arrived in between. Erased facts accept no more votes.
     problems = await _drop_reasons(ctx, fact_ids)
     ctx.answers.clear()
     if await ctx.answers.evict() is False:
-        # Its text cannot be read there any more, since the secret that locked it is gone.
-        problems.append("Redis could not be reached: what it holds of the text is unreadable, and goes by itself")
+        # The cached text is unreadable, because the secret that encrypted it has been replaced.
+        problems.append("Redis could not be reached: its cached copy of the text is unreadable and will expire")
     ctx.semantic_index.forgotten()
     await ctx.database.read(ctx.semantic_index.purge)
     is_unrecorded = await asyncio.to_thread(clear_activity, ctx.settings, fact_ids)
     if not is_unrecorded:
-        problems.append("The activity record cannot be changed and still has ids: `cortex doctor` tries again")
+        problems.append(
+            "The activity record could not be updated and still has the fact ids: `cortex doctor` tries again"
+        )
     emptied = await scrub(ctx)
-    residue = await _residue(ctx, samples) if emptied else 0
+    residue = await _count_residue(ctx, samples) if emptied else 0
     if not emptied:
-        problems.append("A reader holds the write-ahead log: when it has ended, `cortex doctor` finishes this")
+        problems.append("A reader is using the write-ahead log: when it is done, run `cortex doctor` to finish erasing")
     elif residue:
-        problems.append("Traces were found in the raw files: `cortex doctor` writes the file anew without them")
+        problems.append("Traces were found in the raw files: `cortex doctor` rewrites the database without them")
     elif is_unrecorded:
         at = ctx.now()
         await ctx.database.write(lambda tx: erasure.mark_scrubbed(tx, fact_ids, at))
-    note = ". ".join([*problems, "Backups, exports and copies made before still hold the text."])
+    note = ". ".join([*problems, "Earlier backups, exports and copies still contain the text."])
     return ErasureCleanup("scrubbed" if emptied and is_unrecorded and not residue else "erased", residue, note)
 
 
 async def _drop_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
-    """Take the reasons of votes on facts out of the receipts that lie here. Returns what could not be done."""
+    """Remove the reasons of votes on these facts from the local receipts. Return any problems."""
     votes, hub = await ctx.database.read(lambda tx: (logs.state(tx), hub_state.read_info(tx)))
     problems: list[str] = []
     for origin in filter(None, {votes.origin if votes else None, hub.votes_log if hub else None}):
@@ -153,7 +155,7 @@ async def _drop_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
 
 
 def clear_activity(settings: Settings, fact_ids: Sequence[str]) -> bool:
-    """Remove erased facts from the activity records next to the file. False if one cannot be changed."""
+    """Remove erased facts from the activity records. Return False if a record cannot be changed."""
     try:
         for record in list_records(settings):
             record.remove_facts(fact_ids)
@@ -163,29 +165,29 @@ def clear_activity(settings: Settings, fact_ids: Sequence[str]) -> bool:
 
 
 async def scrub(ctx: Context) -> bool:
-    """Delete the graphs of vectors, empty the index's leftovers and the write-ahead log.
+    """Delete the vector graphs and the full-text index's leftovers, and empty the write-ahead log.
 
-    False where a reader of another process holds the log, or a graph cannot be deleted.
+    Return False if another process is reading the log, or if a graph cannot be deleted.
     """
     await asyncio.to_thread(_stop_resident, ctx.settings)
     dropped = await asyncio.to_thread(ctx.semantic_index.drop_sidecars)
-    await ctx.database.write(_sweep)
+    await ctx.database.write(_sweep_leftovers)
     return await asyncio.to_thread(ctx.database.empty_log) and dropped
 
 
 def _stop_resident(settings: Settings) -> None:
-    """End the resident process. It keeps no facts, but words of them stay in its caches and freed memory."""
+    """Stop the resident process. It stores no facts, but their words may remain in its caches and freed memory."""
     try:
         resident.stop(settings.home, RESIDENT_STOP_SECONDS)
-    except (OSError, Unavailable):  # a sandbox without sockets, or a process that hangs or still stores
+    except (OSError, Unavailable):  # Sockets are unavailable (a sandbox), or the process is hung or busy.
         resident.dismiss(settings.home)
 
 
-def _sweep(tx: Tx) -> None:
+def _sweep_leftovers(tx: Tx) -> None:
     hub_state.drop_forgotten(tx)
     full_text.sweep_leftovers(tx)
 
 
-async def _residue(ctx: Context, taken: tuple[erasure.Sample, ...]) -> int:
-    left = await asyncio.to_thread(erasure.scan, ctx.database.path, taken)
+async def _count_residue(ctx: Context, samples: tuple[erasure.Sample, ...]) -> int:
+    left = await asyncio.to_thread(erasure.scan, ctx.database.path, samples)
     return await ctx.database.read(lambda tx: sum(not erasure.held_elsewhere(tx, sample) for sample in left))

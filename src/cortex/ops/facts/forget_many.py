@@ -1,4 +1,4 @@
-"""Operations that erase many facts: by ids, filters or project. They preview unless confirmed."""
+"""Operations that erase many facts by id, filter or project. They only preview unless confirmed."""
 
 import asyncio
 from typing import Annotated, Literal
@@ -17,9 +17,10 @@ from cortex.ops.operation import Cli, Request
 
 
 class ForgottenFacts(Struct, frozen=True, kw_only=True):
-    """How many facts were erased, or would be. `erased` and `scrubbed` mean what they do for one fact.
+    """The number of facts that were erased, or that would be.
 
-    A preview has the ten `newest` of them; `digest` identifies the whole selection.
+    `state` is `scrubbed` if no traces remain in the raw files, and `erased` if some may. A preview lists the ten
+    `newest` facts. `digest` identifies the complete selection.
     """
 
     state: Literal["preview", "erased", "scrubbed"]
@@ -32,7 +33,7 @@ class ForgottenFacts(Struct, frozen=True, kw_only=True):
 
 
 class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):
-    """Delete facts by tag for good."""
+    """Permanently erase facts by tag."""
 
     tags: Annotated[
         list[fields.Tag],
@@ -51,15 +52,15 @@ class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):
     http=("POST /v1/forget-tagged",),
 )
 async def forget_tagged(ctx: Context, request: ForgetTagged) -> ForgottenFacts:
-    """Erase the facts with a tag for good.
+    """Permanently erase all facts with these tags.
 
-    Retracted and expired ones too. Shows them first; cannot be undone.
+    Includes retracted and expired facts. Shows a preview first. This cannot be undone.
     """
     return await _forget(ctx, FactSelector(**structs.asdict(request)))
 
 
 class ForgetFacts(FactSelector, Request[ForgottenFacts], frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Delete many facts for good."""
+    """Permanently erase many facts."""
 
 
 @bulk_removal(
@@ -69,15 +70,15 @@ class ForgetFacts(FactSelector, Request[ForgottenFacts], frozen=True, kw_only=Tr
     http=("POST /v1/forget",),
 )
 async def forget_many(ctx: Context, request: ForgetFacts) -> ForgottenFacts:
-    """Erase facts for good by ids, filters or project.
+    """Permanently erase facts by id, filter or project.
 
-    Retracted and expired ones too. Shows them first; cannot be undone.
+    Includes retracted and expired facts. Shows a preview first. This cannot be undone.
     """
     return await _forget(ctx, request)
 
 
 class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
-    """Delete a project for good."""
+    """Permanently delete a project."""
 
     name: Annotated[str, Meta(description="The project.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
     yes: Yes = False
@@ -91,16 +92,17 @@ class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
     http=("POST /v1/projects/{name}/delete",),
 )
 async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts:
-    """Erase a project with all its facts for good.
+    """Permanently erase a project and all its facts.
 
-    Shows them first; cannot be undone. To keep the facts of a mistyped project, rename it with `join` instead.
+    Shows a preview first. This cannot be undone. To keep the facts of a mistyped project, rename it with `join`
+    instead.
     """
     name = fields.project_name(ctx, request.name)
     result = await _forget(
         ctx, FactSelector(whole_project=True, project=name, yes=request.yes, if_digest=request.if_digest)
     )
     if not result.facts:
-        raise NotFound(f"there is no project {name!r}", result.note or "`cortex projects` lists them")
+        raise NotFound(f"unknown project {name!r}", result.note or "`cortex projects` lists them")
     return result
 
 

@@ -1,4 +1,4 @@
-"""Operations on the graph of entities: list them, read round one, find a path, state a relation."""
+"""Operations on the entity graph: list entities, show their neighbours, find a path, and add a relation."""
 
 from typing import Annotated
 
@@ -27,7 +27,7 @@ PATH_HOPS_MAX = 6
 
 EntityName = Annotated[
     str,
-    Meta(description="Name of an entity, in any letter case.", min_length=1, max_length=limits.ENTITY_NAME_CHARS_MAX),
+    Meta(description="Name of an entity (case-insensitive).", min_length=1, max_length=limits.ENTITY_NAME_CHARS_MAX),
 ]
 EntityKind = Annotated[
     str,
@@ -41,7 +41,10 @@ _TYPE = "relation"
 
 
 class EntityList(Struct, frozen=True, kw_only=True):
-    """Entities, the most mentioned first. `pending` facts were not looked through yet; `more` were left out."""
+    """Entities, most mentioned first.
+
+    `pending` counts the facts not yet scanned for entities. `more` is true if the list was truncated.
+    """
 
     entities: list[EntitySummary]
     more: bool
@@ -53,7 +56,9 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
 
     project: fields.Project | None = None
     kind: EntityKind | None = None
-    query: Annotated[str, Meta(description="Beginning of the name.", max_length=limits.ENTITY_NAME_CHARS_MAX)] = ""
+    query: Annotated[
+        str, Meta(description="Only names that start with this text.", max_length=limits.ENTITY_NAME_CHARS_MAX)
+    ] = ""
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     limit: fields.Limit = limits.PAGE_DEFAULT
@@ -71,26 +76,30 @@ class ListEntities(Request[EntityList], frozen=True, kw_only=True):
     confined=True,
 )
 async def entities(ctx: Context, request: ListEntities) -> EntityList:
-    """List what the facts of a project speak of: people, projects, files, packages, symbols, dates, tags.
+    """List the entities that a project's facts mention.
 
-    The most mentioned come first, with the number of facts that mention them.
+    Entities are people, projects, files, packages, symbols, dates and tags. The most mentioned come first, each with
+    its number of facts.
     """
     name = fields.project_name(ctx, request.project)
     kind = None if request.kind is None else name_patterns.clean_name(request.kind.lower())
-    pending = await _looked_through(ctx)
+    pending = await _extract_pending(ctx)
 
     def read(tx: Tx) -> EntityList:
-        seen = _view(ctx, tx, request)
-        found, more = traversal.list_entities(
-            tx, projects.find_number(tx, name), seen, kind=kind, prefix=request.query, limit=request.limit
+        view = _make_view(ctx, tx, request)
+        summaries, more = traversal.list_entities(
+            tx, projects.find_number(tx, name), view, kind=kind, prefix=request.query, limit=request.limit
         )
-        return EntityList(entities=found, more=more, pending=pending)
+        return EntityList(entities=summaries, more=more, pending=pending)
 
     return await ctx.database.read(read)
 
 
 class Neighbourhood(Struct, frozen=True, kw_only=True):
-    """What is round an entity. `evidence` are the last facts that mention it; `more` says that nodes were left out."""
+    """An entity and its neighbours.
+
+    `evidence` lists the latest facts that mention the entity. `more` is true if some neighbours were left out.
+    """
 
     entity: str
     kind: str
@@ -102,12 +111,12 @@ class Neighbourhood(Struct, frozen=True, kw_only=True):
 
 
 class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
-    """Read the graph round an entity."""
+    """Show the graph around an entity."""
 
     entity: EntityName
     project: fields.Project | None = None
-    depth: Annotated[int, Meta(description="How many hops from the entity.", ge=1, le=limits.GRAPH_DEPTH_MAX)] = 1
-    limit: Annotated[int, Meta(description="How many entities at most.", ge=2, le=GRAPH_NODES_MAX)] = (
+    depth: Annotated[int, Meta(description="Number of hops from the entity.", ge=1, le=limits.GRAPH_DEPTH_MAX)] = 1
+    limit: Annotated[int, Meta(description="Maximum number of entities.", ge=2, le=GRAPH_NODES_MAX)] = (
         GRAPH_NODES_DEFAULT
     )
     as_of: fields.AsOf | None = None
@@ -120,27 +129,27 @@ class ShowGraph(Request[Neighbourhood], frozen=True, kw_only=True):
     order="local",
     method="graph",
     cli=(Cli("graph ENTITY"),),
-    mcp=Tool("all", title="Read the graph round an entity"),
+    mcp=Tool("all", title="Show the graph around an entity"),
     http=("GET /v1/graph",),
     confined=True,
     example={"entity": "billing"},
 )
 async def show(ctx: Context, request: ShowGraph) -> Neighbourhood:
-    """Show what an entity is related to, with the facts that say so.
+    """Show an entity's relations, with the supporting facts.
 
-    Relations that facts state, and entities that they mention together; the strongest of each entity first.
+    Includes relations that facts state, and entities that facts mention together. The strongest come first.
     """
     name = fields.project_name(ctx, request.project)
-    pending = await _looked_through(ctx)
+    pending = await _extract_pending(ctx)
 
     def read(tx: Tx) -> Neighbourhood:
-        seen = _view(ctx, tx, request)
-        start = _found(tx, name, request.entity, seen)
-        around = traversal.find_subgraph(tx, start, seen, depth=request.depth, limit=request.limit)
+        view = _make_view(ctx, tx, request)
+        start = _require_entity(tx, name, request.entity, view)
+        around = traversal.find_subgraph(tx, start, view, depth=request.depth, limit=request.limit)
         return Neighbourhood(
             entity=around.nodes[0].name,
             kind=around.nodes[0].kind,
-            evidence=traversal.facts_mentioning(tx, start, seen, most=limits.GRAPH_EVIDENCE_MAX),
+            evidence=traversal.facts_mentioning(tx, start, view, most=limits.GRAPH_EVIDENCE_MAX),
             nodes=around.nodes,
             edges=around.edges,
             more=around.more,
@@ -151,9 +160,9 @@ async def show(ctx: Context, request: ShowGraph) -> Neighbourhood:
 
 
 class EntityPath(Struct, frozen=True, kw_only=True):
-    """A shortest path: its entities in order, and the edges between them. Both are empty where none was found.
+    """A shortest path: its entities in order, and the edges between them. Both are empty if no path was found.
 
-    `complete` is false where so much had to be read that the search was given up before it had seen all.
+    `complete` is false if the search reached its limit before it had covered the graph.
     """
 
     nodes: list[GraphNode]
@@ -168,7 +177,9 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
     start: EntityName
     end: EntityName
     project: fields.Project | None = None
-    hops: Annotated[int, Meta(description="How long the path may be.", ge=1, le=PATH_HOPS_MAX)] = PATH_HOPS_DEFAULT
+    hops: Annotated[int, Meta(description="Maximum length of the path, in hops.", ge=1, le=PATH_HOPS_MAX)] = (
+        PATH_HOPS_DEFAULT
+    )
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
 
@@ -186,25 +197,25 @@ class FindPath(Request[EntityPath], frozen=True, kw_only=True):
 async def path(ctx: Context, request: FindPath) -> EntityPath:
     """Find a shortest path between two entities, with the facts behind each step."""
     name = fields.project_name(ctx, request.project)
-    pending = await _looked_through(ctx)
+    pending = await _extract_pending(ctx)
 
     def read(tx: Tx) -> EntityPath:
-        seen = _view(ctx, tx, request)
-        start, end = (_found(tx, name, given, seen) for given in (request.start, request.end))
-        route = traversal.find_path(tx, start, end, seen, hops=request.hops)
+        view = _make_view(ctx, tx, request)
+        start, end = (_require_entity(tx, name, entity, view) for entity in (request.start, request.end))
+        route = traversal.find_path(tx, start, end, view, hops=request.hops)
         return EntityPath(nodes=route.nodes, edges=route.edges, complete=route.complete, pending=pending)
 
     return await ctx.database.read(read)
 
 
 class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
-    """State a relation between two entities."""
+    """Record a relation between two entities."""
 
     subject: EntityName
     predicate: Annotated[
         str,
         Meta(
-            description=f"{', '.join(relation_words.PREDICATES)}, or your own word.",
+            description=f"The relation: {', '.join(relation_words.PREDICATES)}, or your own word.",
             min_length=1,
             max_length=limits.TYPE_CHARS_MAX,
         ),
@@ -220,16 +231,16 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
-        """Raise Invalid for what cannot be a name or a predicate."""
+        """Raise Invalid for an invalid name or predicate."""
         for name in ("subject", "predicate", "object", "subject_kind", "object_kind"):
             fields.check_name(name, getattr(self, name))
         if relation_words.predicate_stated(self.predicate) is None:
-            raise Invalid(f"the predicate is {self.predicate!r}", "say how the two are related, such as uses or owns")
+            raise Invalid(f"invalid predicate {self.predicate!r}", "say how the two are related, such as uses or owns")
         if name_patterns.comparison_key(name_patterns.clean_name(self.subject) or "") == name_patterns.comparison_key(
             name_patterns.clean_name(self.object) or ""
         ):
-            raise Invalid(f"{self.subject!r} is related to itself", "name two entities")
-        _new_fact(self).check()
+            raise Invalid(f"cannot relate {self.subject!r} to itself", "name two different entities")
+        _build_relation_fact(self).check()
 
 
 @operation(
@@ -244,20 +255,23 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
     example={"subject": "billing", "predicate": "uses", "object": "Postgres"},
 )
 async def relate(ctx: Context, request: RelateEntities) -> StoredFact:
-    """State that two entities are related. It is stored as a fact: it can be revised, retracted and forgotten."""
-    now, fact = ctx.now(), _new_fact(request)
+    """Record that two entities are related.
+
+    The relation is stored as a fact, so it can be revised, retracted and forgotten.
+    """
+    now, fact = ctx.now(), _build_relation_fact(request)
     decided = decide(ctx, fact, now, allow_secret=request.allow_secret)
     command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,))
     stored = (await ctx.journal.commit(command))[0]
     if stored.duplicate and strip_records(stored.meta) != fact.meta:
         raise Conflict(
-            f"fact {stored.id} reads the same and states something else",
-            f"`cortex revise {stored.id} --meta JSON` changes what it states",
+            f"fact {stored.id} has the same text but different metadata",
+            f"change its relation with `cortex revise {stored.id} --meta JSON`",
         )
     return stored
 
 
-def _new_fact(request: RelateEntities) -> NewFact:
+def _build_relation_fact(request: RelateEntities) -> NewFact:
     kinds = {request.subject: request.subject_kind, request.object: request.object_kind}
     stated = [{"name": name, "kind": kind} for name, kind in kinds.items() if kind is not None]
     relation = {"subject": request.subject, "predicate": request.predicate, "object": request.object}
@@ -273,22 +287,22 @@ def _new_fact(request: RelateEntities) -> NewFact:
     )
 
 
-def _view(ctx: Context, tx: Tx, request: ListEntities | ShowGraph | FindPath) -> TimeView:
+def _make_view(ctx: Context, tx: Tx, request: ListEntities | ShowGraph | FindPath) -> TimeView:
     return fields.view(request.as_of, request.known_at, effective_now(tx, ctx.now()))
 
 
-def _found(tx: Tx, project: str, name: str, seen: TimeView) -> int:
+def _require_entity(tx: Tx, project: str, name: str, view: TimeView) -> int:
     number = projects.find_number(tx, project)
-    found = traversal.find_entity(tx, number, name, seen)
-    if found is not None:
-        return found
-    alike = traversal.similar_names(tx, number, name, seen)
-    hint = f"there is {', '.join(map(repr, alike))}" if alike else "`cortex entities` lists them"
-    raise NotFound(f"no fact of {project!r} mentions {name!r}", hint)
+    entity = traversal.find_entity(tx, number, name, view)
+    if entity is not None:
+        return entity
+    similar = traversal.similar_names(tx, number, name, view)
+    hint = f"similar names: {', '.join(map(repr, similar))}" if similar else "`cortex entities` lists them"
+    raise NotFound(f"no fact in the project {project!r} mentions {name!r}", hint)
 
 
-async def _looked_through(ctx: Context) -> int:
-    """Look through what is pending, for a few seconds at most. Returns how many facts are pending still."""
+async def _extract_pending(ctx: Context) -> int:
+    """Extract entities from pending facts for a few seconds at most. Return the number of facts still pending."""
     if ctx.database.writable:
         await backlog.renew_outdated_graph(ctx.database)
         return await ctx.semantic_index.extract(ctx.reach)

@@ -22,11 +22,11 @@ from cortex.ops.operation import Cli, Order, Request, Tool, operation
 class PinResult(ChangedFact, frozen=True, kw_only=True):
     """A fact that was just pinned or unpinned."""
 
-    changed: Annotated[bool, Meta(description="False if it was pinned, or not pinned, already.")]
+    changed: Annotated[bool, Meta(description="False if the fact was already in the requested state.")]
 
 
 class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed"):
-    """A fact pinned or unpinned."""
+    """The command that pins or unpins a fact."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -34,11 +34,11 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
     pinned: bool
 
     def apply(self, tx: Tx, log: LogAppender) -> PinResult:
-        # Another process may have forgotten it meanwhile.
+        # Resolve the id again, because another process may have forgotten the fact.
         fact = lookup.current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
         if not marks.may_mark(tx, log.actor):
             raise Forbidden(
-                f"cannot pin or unpin as {log.actor!r}: nobody vouches for that agent",
+                f"cannot pin or unpin as {log.actor!r}: that agent is not trusted",
                 "ask an admin to trust it with `cortex agent trust`",
             )
         if self.pinned and fact.retired_at is not None:
@@ -56,17 +56,17 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
 
 
 def _explain_absence(tx: Tx, fact: Fact, key_holder: str | None, now: str) -> str | None:
-    """Why a briefing leaves a fact out although it is pinned."""
+    """Explain why briefings omit a fact even though it is pinned. Return None if they include it."""
     if is_resolved_false(fact):
         return "a person resolved it as false"
     if fact.valid_until is not None and fact.valid_until <= now:
         return f"it ended at {fact.valid_until}"
     if fact.valid_from > now:
-        return f"it holds only from {fact.valid_from}"
+        return f"it is valid only from {fact.valid_from}"
     if fact.key is not None and key_holder != fact.id:
         return "a newer fact has its key"
     if unvouched.unvouched_ids(tx, [fact]):
-        return "nobody vouches for its author, so it is only listed apart until it gets a trusted vote"
+        return "its author is not trusted, so it is listed separately until it gets a trusted vote"
     return None
 
 
@@ -88,9 +88,9 @@ class PinFact(Request[PinResult], frozen=True, kw_only=True):
     confined=True,
 )
 async def pin(ctx: Context, request: PinFact) -> PinResult:
-    """Pin a fact, so that it comes first in every briefing of its project.
+    """Pin a fact so that it comes first in its project's briefings.
 
-    Its text, author, date and votes stay as they are. A fact that replaces it takes over the pin.
+    Its text, author, date and votes do not change. A fact that replaces it takes over the pin.
     """
     return await _change_pin(ctx, request.id, pinned=True)
 

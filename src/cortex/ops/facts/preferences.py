@@ -1,4 +1,4 @@
-"""Where a preference about the person is stored when the request leaves that open."""
+"""The default project and type for a fact that states a personal preference."""
 
 from msgspec import Struct
 
@@ -7,12 +7,12 @@ from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
-# A text of another type, such as a decision or an episode, was meant as something else.
+# Only these types are checked. A fact of another type, such as a decision, was not meant as a preference.
 TYPES = frozenset({None, "preference", "knowledge"})
 
 
 class PreferencePlace(Struct, frozen=True):
-    """The project and type to store a preference under, and the sentence that tells the caller."""
+    """The project and type under which to store a preference, and a note for the caller."""
 
     project: str | None
     type: str | None
@@ -20,20 +20,23 @@ class PreferencePlace(Struct, frozen=True):
 
 
 def detects_by_default(face: str, settings: Settings) -> bool:
-    """Agents and people get it. A program's projects may stand for its own users, who must not see each other."""
+    """Check whether preferences are detected by default, as they are for agents and people.
+
+    Programs are excluded: they may use one project per end user, and those users must not see each other's facts.
+    """
     return face == "mcp" or (face == "cli" and settings.project is None)
 
 
 async def place_preference(ctx: Context, project: str | None, kind: str | None, key: str | None) -> PreferencePlace:
-    """Fill in what the request left out: the type `preference`, and the project `user` where the caller reaches it."""
-    if project is None and ctx.reach.includes(USER) and not await _has_slot(ctx, key):
-        note = "Recognised as a personal preference: every repository recalls it. Name a project to keep one local."
+    """Fill in missing values: the type `preference`, and the project `user` if the caller may access it."""
+    if project is None and ctx.reach.includes(USER) and not await _has_key_value(ctx, key):
+        note = "Recognised as a personal preference, so it is recalled in every repository. Name a project to limit it."
         return PreferencePlace(USER, kind or "preference", note)
     return PreferencePlace(project, kind or "preference", None if kind else "Recognised as a preference.")
 
 
-async def _has_slot(ctx: Context, key: str | None) -> bool:
-    """Whether the current project has a value under this key: the new one is to replace that."""
+async def _has_key_value(ctx: Context, key: str | None) -> bool:
+    """Check whether the current project has a value for this fact key, which the new fact should then replace."""
     if key is None or not ctx.reach.includes(ctx.caller.project):
         return False
     return await ctx.database.read(lambda tx: slots.current(tx, ctx.caller.project, key, ctx.now())) is not None

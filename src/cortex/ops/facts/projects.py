@@ -18,7 +18,7 @@ from cortex.settings import project_detection
 
 
 class ProjectSummary(Struct, frozen=True, kw_only=True):
-    """A project with the number of its facts that are believed, and when it last changed."""
+    """A project, its number of unretracted facts, and the time of its last change."""
 
     name: str
     facts: int
@@ -26,7 +26,7 @@ class ProjectSummary(Struct, frozen=True, kw_only=True):
 
 
 class Projects(Struct, frozen=True, kw_only=True):
-    """The projects by name; `current` is the one that is used when none is given, null where one has to be."""
+    """The projects, sorted by name. `current` is the default project, or null if the caller must specify one."""
 
     projects: list[ProjectSummary]
     current: str | None
@@ -48,7 +48,7 @@ class ListProjects(Request[Projects], frozen=True, kw_only=True):
     confined=True,
 )
 async def list_projects(ctx: Context, request: ListProjects) -> Projects:
-    """The projects in this memory, with their number of facts."""
+    """List the projects and their number of facts."""
     within, patterns = ctx.reach.condition("p.name")
 
     def read(tx: Tx) -> Projects:
@@ -69,10 +69,10 @@ async def list_projects(ctx: Context, request: ListProjects) -> Projects:
 class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
     """Rename a project."""
 
-    old: Annotated[str, Meta(description="Its name now.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
-    new: Annotated[str, Meta(description="Its new name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    old: Annotated[str, Meta(description="The project's current name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    new: Annotated[str, Meta(description="The project's new name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
     join: Annotated[
-        bool, Meta(description="Where a project has the new name already, let both be one. This cannot be undone.")
+        bool, Meta(description="If a project with the new name exists, merge the two. This cannot be undone.")
     ] = False
 
 
@@ -91,11 +91,13 @@ class RenameProject(Request[ProjectSummary], frozen=True, kw_only=True):
 async def rename(ctx: Context, request: RenameProject) -> ProjectSummary:
     """Rename a project.
 
-    Its facts and their history come along.
+    The project keeps its facts and their history.
     """
     old, new = project_detection.check_name(request.old), project_detection.check_name(request.new)
     if project_detection.USER in (old, new):
-        raise Invalid(f"the project {project_detection.USER!r} has a meaning of its own", "choose another name")
+        raise Invalid(
+            f"the project name {project_detection.USER!r} is reserved for personal facts", "choose another name"
+        )
     for name in (old, new):
         ctx.caller.grant.check_project(name)
     refuse_secrets.refuse_secret("new name", new, "choose another name")

@@ -37,27 +37,34 @@ SHOWN_VOTES = 20
 
 
 class Entry(Struct, frozen=True, kw_only=True):
-    """Where the ledger recorded a revision, and what recomputes its digest (see docs/ledger.md)."""
+    """The ledger entry of a revision, with the salt needed to recompute its digest (see docs/ledger.md)."""
 
     origin: str
     idx: int
     digest: str
     salt: str
-    meta: Annotated[dict[str, Any] | None, Meta(description="Of an anchored fact: a copy of its `meta`.")] = None
+    meta: Annotated[
+        dict[str, Any] | None, Meta(description="A copy of the fact's `meta`, if the fact has anchors.")
+    ] = None
 
 
 class FactView(Fact, frozen=True, kw_only=True):
-    """A fact with its ledger entry, what stands near it and, when asked for, its revisions and its slot's values."""
+    """A fact with its ledger entry, votes and related facts.
+
+    With `history`, it also has the fact's revisions and, in `slot`, all values of its fact key.
+    """
 
     entry: Entry
     unchanged: Annotated[
-        bool, Meta(description="Whether it is what the ledger recorded; false where somebody edited the file.")
+        bool, Meta(description="True if the fact matches the ledger. False if the database was edited directly.")
     ]
     slot_now: SlotNow
     similar_to: SimilarTo
     contradicts: Contradicts
-    votes: Annotated[list[ShownVote], Meta(description="Current votes, at most 20: `cortex_votes` has all of them.")]
-    missing: Annotated[list[str], Meta(description="What a verdict still lacks, where there are votes.")]
+    votes: Annotated[list[ShownVote], Meta(description="Up to 20 current votes. `cortex_votes` lists them all.")]
+    missing: Annotated[
+        list[str], Meta(description="If the fact has votes, the conditions for a verdict that are not yet met.")
+    ]
     resolution: AdminResolution | None
     revisions: list[Fact]
     slot: list[SlotValue]
@@ -72,7 +79,7 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
 
     id: fields.FactId
     known_at: fields.KnownAt | None = None
-    history: Annotated[bool, Meta(description="With all revisions, and the values of its slot.")] = False
+    history: Annotated[bool, Meta(description="Include all revisions, and all values of its key.")] = False
     consistency: Consistency = "local"
 
 
@@ -90,29 +97,29 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
 async def show(ctx: Context, request: ShowFact) -> FactView:
     """Show one fact in full.
 
-    With where the ledger recorded it, its near duplicates and what contradicts it in its slot; with `history` also
-    its revisions and the values of its slot.
+    Includes its ledger entry, near duplicates, and conflicting values for its key. `history` adds its revisions and its
+    key's other values.
     """
 
     def read(tx: Tx) -> FactView:
         fact = lookup.current(tx, lookup.resolve(tx, request.id, ctx.reach), request.known_at)
         slot = slots.values(tx, fact.project, fact.key, request.known_at) if request.history and fact.key else []
         now = effective_now(tx, ctx.now())
-        seen = fields.view(None, request.known_at, now)
+        view = fields.view(None, request.known_at, now)
         return FactView(
             **structs.asdict(fact),
-            entry=_entry(tx, fact),
+            entry=_read_entry(tx, fact),
             unchanged=fact_texts.is_recorded(tx, fact.id),
             slot_now=slots.current(tx, fact.project, fact.key, now, request.known_at),
-            similar_to=near_duplicates.find_similar(tx, [fact], seen)[0],
+            similar_to=near_duplicates.find_similar(tx, [fact], view)[0],
             contradicts=near_duplicates.find_contradicting(tx, fact, request.known_at),
-            **_voted(tx, fact),
+            **_read_votes(tx, fact),
             revisions=lookup.history(tx, fact.id) if request.history else [],
             slot=slot,
             changes=list_changes(tx, fact.id) if request.history else [],
             **_read_chain(tx, ctx, fact, request.known_at),
             later=later_facts.find_for_fact(
-                [Source(tx, later_facts.scope_of_fact(ctx, fact, request.known_at))], seen, fact
+                [Source(tx, later_facts.scope_of_fact(ctx, fact, request.known_at))], view, fact
             ),
         )
 
@@ -122,28 +129,28 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
 
 
 def _read_chain(tx: Tx, ctx: Context, fact: Fact, known_at: str | None = None) -> dict[str, Any]:
-    """The facts that this one replaced and those that replaced it, as far as that was recorded at `known_at`."""
+    """Read the facts that this one replaced and those that replaced it, as recorded at `known_at`."""
     earlier = replacements.read_earlier(tx, fact, ctx.reach)
     if known_at is not None:
         earlier = [old for old in earlier if lookup.current(tx, old.id).recorded_at <= known_at]
     return {"replaced": earlier, "replaced_by": replacements.read_later(tx, fact, ctx.reach)}
 
 
-def _voted(tx: Tx, fact: Fact) -> dict[str, Any]:
-    """The votes on a revision, and what a verdict still lacks where there are some."""
+def _read_votes(tx: Tx, fact: Fact) -> dict[str, Any]:
+    """Read the votes on a revision and, if there are any, the unmet conditions for a verdict."""
     log, digest = logs.get_log(tx), value(tx, _VOTED_DIGEST, (fact.id, fact.revision))
     if log is None or not isinstance(digest, bytes):
         return {"votes": [], "missing": [], "resolution": None}
-    held = standing.current_votes(tx, log, fact.id, digest, SHOWN_VOTES)
-    missing = standing.standing_of_text(tx, log, fact.id, digest).missing if held else []
-    word = last_resolution(tx, fact.id, digest) if fact.resolved else None
-    return {"votes": [to_shown_vote(tx, vote) for vote in held], "missing": missing, "resolution": word}
+    votes = standing.current_votes(tx, log, fact.id, digest, SHOWN_VOTES)
+    missing = standing.standing_of_text(tx, log, fact.id, digest).missing if votes else []
+    resolution = last_resolution(tx, fact.id, digest) if fact.resolved else None
+    return {"votes": [to_shown_vote(tx, vote) for vote in votes], "missing": missing, "resolution": resolution}
 
 
 _VOTED_DIGEST = f"SELECT {select_tally('v.digest')} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
 
 
-def _entry(tx: Tx, fact: Fact) -> Entry:
+def _read_entry(tx: Tx, fact: Fact) -> Entry:
     row = tx.execute(
         "SELECT l.origin, r.idx, lower(hex(t.digest)), lower(hex(r.salt)) FROM revision AS r"
         " JOIN ledger_log AS l ON l.id = r.log LEFT JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
@@ -156,7 +163,7 @@ def _entry(tx: Tx, fact: Fact) -> Entry:
 
 
 class FactHistory(Struct, frozen=True, kw_only=True):
-    """Every revision of a fact, oldest first, the values of its slot if it has a key, and who made each change."""
+    """A fact's revisions (oldest first), the values of its fact key (`slot`), and the author of each change."""
 
     revisions: list[Fact]
     slot: list[SlotValue]
@@ -182,7 +189,10 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
     confined=True,
 )
 async def history(ctx: Context, request: ReadHistory) -> FactHistory:
-    """Show every revision of a fact, who made it with which API key, what its slot held, and what it replaced."""
+    """Show every revision of a fact.
+
+    Includes the author and API key of each change, the other values of the fact's key, and the facts that it replaced.
+    """
 
     def read(tx: Tx) -> FactHistory:
         fact_id = _resolve_or_name_eraser(tx, ctx, request.id)
@@ -192,12 +202,12 @@ async def history(ctx: Context, request: ReadHistory) -> FactHistory:
         chain = _read_chain(tx, ctx, newest)
         return FactHistory(revisions=revisions, slot=slot, changes=list_changes(tx, fact_id), **chain)
 
-    found = await ctx.database.read(read)
-    return structs.replace(found, revisions=await attach_to_all(ctx, found.revisions))
+    result = await ctx.database.read(read)
+    return structs.replace(result, revisions=await attach_to_all(ctx, result.revisions))
 
 
 def _resolve_or_name_eraser(tx: Tx, ctx: Context, name: str) -> str:
-    """The fact's id. For a forgotten fact, the error says who erased it."""
+    """Resolve a fact id. If the fact was forgotten, the error names who erased it."""
     try:
         return lookup.resolve(tx, name, ctx.reach)
     except NotFound as error:
@@ -210,11 +220,13 @@ def _resolve_or_name_eraser(tx: Tx, ctx: Context, name: str) -> str:
 
 
 class FactPage(Struct, frozen=True, kw_only=True):
-    """A page of facts, the last changed first. `next` is the cursor of the following page, null on the last."""
+    """A page of facts, most recently changed first. `next` is the cursor of the next page, or null on the last."""
 
     facts: list[Fact]
     next: str | None
-    unchecked: Annotated[int, Meta(description="With `stale`: how many facts cite code that could not be checked.")] = 0
+    unchecked: Annotated[
+        int, Meta(description="With `stale`: the number of facts whose code could not be checked.")
+    ] = 0
 
 
 class ListFacts(Request[FactPage], frozen=True, kw_only=True):
@@ -228,35 +240,35 @@ class ListFacts(Request[FactPage], frozen=True, kw_only=True):
     thread: fields.Thread | None = None
     verdicts: Annotated[
         list[Literal["contested", "verified", "disputed"]],
-        Meta(description="Only facts that the votes came to one of these verdicts on.", max_length=3),
+        Meta(description="Only facts with one of these vote verdicts.", max_length=3),
     ] = []
     pinned: Annotated[bool, Meta(description="Only pinned facts.")] = False
     agent: fields.ByAgent | None = None
     stale: Annotated[
-        bool, Meta(description="Only facts whose cited code changed or is gone, or that are old and unconfirmed.")
+        bool, Meta(description="Only facts whose code changed or is gone, or that are old and unconfirmed.")
     ] = False
     as_of: fields.AsOf | None = None
     known_at: fields.KnownAt | None = None
     since: fields.Since | None = None
     until: fields.Until | None = None
-    every: Annotated[bool, Meta(description="Also what is not true now: past, future and superseded facts.")] = False
+    every: Annotated[bool, Meta(description="Include facts that are not current: past, future and superseded.")] = False
     limit: fields.Limit = limits.PAGE_DEFAULT
     cursor: fields.Cursor | None = None
 
     def check(self) -> None:
-        """Raise Invalid for an empty range or an impossible agent."""
+        """Raise Invalid for an empty time range or an invalid agent name."""
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
 
 
-# How far a client's clock may be from this one when it turns "7d" into a time for each page.
+# The allowed clock skew of a client, which converts a relative time such as "7d" again for each page.
 _CLOCK_SLACK_SECONDS = 60
 
 _Row = Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)]
 
 
-class _Place(Struct, frozen=True, array_like=True, omit_defaults=True):
-    """What a cursor holds: the last row shown, the first page's point of view, and where the ledger ended then."""
+class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
+    """The content of a cursor: the last row shown, the first page's time view, and the ledger's size at that time."""
 
     before: _Row | str
     as_of: str
@@ -264,11 +276,11 @@ class _Place(Struct, frozen=True, array_like=True, omit_defaults=True):
     log: _Row
     size: _Row
     asked: str
-    # In a merged file this replaces `log` and `size`, and `before` is a `rev`.
+    # In a database merged from several nodes, this replaces `log` and `size`, and `before` is a `rev`.
     snapshot: pages.Snapshot | None = None
     since: str | None = None
     until: str | None = None
-    # When the first page was read, in seconds since 1970; 0 unless it was given a time.
+    # The Unix time at which the first page was read, or 0 if the request had no time arguments.
     read_at: _Row = 0
 
 
@@ -288,93 +300,105 @@ class _Place(Struct, frozen=True, array_like=True, omit_defaults=True):
     example={"project": "billing", "limit": 20},
 )
 async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
-    """List facts, the last changed first. Pages go on at what was believed when the first one was read."""
-    names = fields.list_projects(ctx, request.project, every=request.all_projects)
-    narrow = fields.filters(ctx, names, request.types, request.tags, request.key, request.thread)
-    narrow = structs.replace(narrow, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent)
-    place = _place(request.cursor)
-    asked, now = _asked(request, names or ctx.reach.patterns), ctx.now()
-    if place is not None:
-        _check_continues(place, request, asked, now)
+    """List facts, most recently changed first.
 
-    def locate(tx: Tx) -> tuple[_Place, Filters, TimeView]:
-        at = place or _first(tx, request, now, asked)
+    Later pages show the facts as they were when the first page was read.
+    """
+    names = fields.list_projects(ctx, request.project, every=request.all_projects)
+    list_filters = fields.filters(ctx, names, request.types, request.tags, request.key, request.thread)
+    list_filters = structs.replace(
+        list_filters, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent
+    )
+    cursor_state = _decode_cursor(request.cursor)
+    request_hash, now = _hash_request(request, names or ctx.reach.patterns), ctx.now()
+    if cursor_state is not None:
+        _check_cursor_matches(cursor_state, request, request_hash, now)
+
+    def locate(tx: Tx) -> tuple[_CursorState, Filters, TimeView]:
+        at = cursor_state or _start_cursor(tx, request, now, request_hash)
         end = (at.log, at.size) if at.snapshot is None else pages.resolve_snapshot(tx, at.snapshot)
-        seen = TimeView(as_of=None if request.every else at.as_of, known_at=at.known_at, before=end if place else None)
-        return at, narrow.dated(at.since, at.until), seen
+        time_view = TimeView(
+            as_of=None if request.every else at.as_of, known_at=at.known_at, before=end if cursor_state else None
+        )
+        return at, list_filters.dated(at.since, at.until), time_view
 
     stale = None
     if request.stale:
-        from cortex.ops.facts.stale import find_stale  # loads the audit's rules, which other reads do not need
+        from cortex.ops.facts.stale import find_stale  # imported late: it loads the audit rules
 
         _, filters, view = await ctx.database.read(locate)
         stale = await find_stale(ctx, filters, view)
 
     def read(tx: Tx) -> FactPage:
-        at, dated, seen = locate(tx)
+        at, dated, time_view = locate(tx)
         shown, more = pages.read_page(
             tx,
             stale.narrow(dated) if stale else dated,
-            seen,
-            before=place.before if place else None,
+            time_view,
+            before=cursor_state.before if cursor_state else None,
             limit=request.limit,
             accepts=stale.includes if stale else None,
         )
-        cursor = _cursor(structs.replace(at, before=shown[-1][0])) if more else None
+        cursor = _encode_cursor(structs.replace(at, before=shown[-1][0])) if more else None
         return FactPage(facts=[fact for _, fact in shown], next=cursor, unchecked=stale.unchecked if stale else 0)
 
     page = await ctx.database.read(read)
     return structs.replace(page, facts=await attach_to_all(ctx, page.facts))
 
 
-def _asked(request: ListFacts, names: tuple[str, ...] | None) -> str:
-    """What a list was asked for, in a few characters: a cursor goes with that alone."""
+def _hash_request(request: ListFacts, names: tuple[str, ...] | None) -> str:
+    """Return a short hash of the request's filters. A cursor is valid only with the same filters."""
     plain = structs.asdict(structs.replace(request, cursor=None, limit=1, as_of=None, known_at=None))
     del plain["since"], plain["until"]
-    if request.agent is None and not request.stale:  # nodes that lack these filters continue the same cursors
+    if request.agent is None and not request.stale:  # keeps cursors compatible with older servers
         del plain["agent"], plain["stale"]
     plain["projects"] = names
     return hashlib.blake2b(repr(plain).encode(), digest_size=9).hexdigest()
 
 
-def _check_continues(place: _Place, request: ListFacts, asked: str, now: str) -> None:
-    """Raise Invalid where something beside a cursor says other than the page it comes from."""
-    # "7d" is a little later for each page, and arrives here as a time. The first page's time stays in force.
-    elapsed = times.micros(now) // 1_000_000 - place.read_at + _CLOCK_SLACK_SECONDS if place.read_at else 0
+def _check_cursor_matches(state: _CursorState, request: ListFacts, request_hash: str, now: str) -> None:
+    """Raise Invalid if the request's filters or times differ from those of the cursor's first page."""
+    # A relative time such as "7d" resolves a little later for each page. Allow for that, and keep using the first
+    # page's time.
+    elapsed = times.micros(now) // 1_000_000 - state.read_at + _CLOCK_SLACK_SECONDS if state.read_at else 0
 
-    def is_same(given: str | None, kept: str | None) -> bool:
-        return given is None or (kept is not None and kept <= given <= times.later(kept, seconds=max(0, elapsed)))
+    def is_same(requested: str | None, original: str | None) -> bool:
+        return requested is None or (
+            original is not None and original <= requested <= times.later(original, seconds=max(0, elapsed))
+        )
 
-    if place.asked != asked or not all(map(is_same, _list_times(request), _list_times(place))):
-        raise Invalid("the cursor belongs to another list", "give the same filters and times as for the page before")
-
-
-def _list_times(holder: ListFacts | _Place) -> list[str | None]:
-    given = holder.as_of, holder.known_at, holder.since, holder.until
-    return [None if time is None else str(time) for time in given]
+    if state.asked != request_hash or not all(map(is_same, _list_times(request), _list_times(state))):
+        raise Invalid("the cursor belongs to another list", "pass the same filters and times as for the previous page")
 
 
-def _first(tx: Tx, request: ListFacts, now: str, asked: str) -> _Place:
-    """The point of view of a first page, which the following ones keep."""
+def _list_times(holder: ListFacts | _CursorState) -> list[str | None]:
+    values = holder.as_of, holder.known_at, holder.since, holder.until
+    return [None if time is None else str(time) for time in values]
+
+
+def _start_cursor(tx: Tx, request: ListFacts, now: str, request_hash: str) -> _CursorState:
+    """Capture the time view of the first page, which later pages reuse."""
     snapshot = pages.take_snapshot(tx) if change_order.is_merged(tx) else None
     head = None if snapshot else chain.active_log(tx)
     log, size = (head.id, head.size) if head else (0, 0)
-    as_of, known_at, since, until = given = _list_times(request)
-    read_at = max(0, times.micros(now) // 1_000_000) if any(given) else 0
-    return _Place(0, as_of or effective_now(tx, now), known_at, log, size, asked, snapshot, since, until, read_at)
+    as_of, known_at, since, until = request_times = _list_times(request)
+    read_at = max(0, times.micros(now) // 1_000_000) if any(request_times) else 0
+    return _CursorState(
+        0, as_of or effective_now(tx, now), known_at, log, size, request_hash, snapshot, since, until, read_at
+    )
 
 
-def _cursor(place: _Place) -> str:
-    return base64.urlsafe_b64encode(msgspec.json.encode(place)).decode().rstrip("=")
+def _encode_cursor(state: _CursorState) -> str:
+    return base64.urlsafe_b64encode(msgspec.json.encode(state)).decode().rstrip("=")
 
 
-def _place(cursor: str | None) -> _Place | None:
+def _decode_cursor(cursor: str | None) -> _CursorState | None:
     if cursor is None:
         return None
     try:
-        place = msgspec.json.decode(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)), type=_Place)
-        if any(given is not None and times.canonical(given) != given for given in _list_times(place)):
-            raise ValueError("a time in another form")
-        return place
+        state = msgspec.json.decode(base64.urlsafe_b64decode(cursor + "=" * (-len(cursor) % 4)), type=_CursorState)
+        if any(time is not None and times.canonical(time) != time for time in _list_times(state)):
+            raise ValueError("a time is not in canonical form")
+        return state
     except (msgspec.DecodeError, binascii.Error, ValueError, Invalid):
-        raise Invalid(f"{cursor[:40]!r} is not a cursor", "give `next` of the page before as it was") from None
+        raise Invalid(f"invalid cursor {cursor[:40]!r}", "pass the previous page's `next` value unchanged") from None

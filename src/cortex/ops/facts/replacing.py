@@ -1,4 +1,4 @@
-"""Ending the facts that a newer one replaces, in the transaction that stores or revises the newer one."""
+"""Replacement of older facts, which are ended in the transaction that stores or revises the newer fact."""
 
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Any
@@ -20,13 +20,14 @@ from cortex.memory.time_view import effective_now
 from cortex.ops import fields
 from cortex.settings.project_detection import USER
 
-# How many facts one request may end. Removing more at once needs the scope `admin` (`cortex retract` with a filter).
+# The most facts that one request may end. Removing more at once needs the scope `admin` (`cortex retract` with a
+# filter).
 REPLACES_MAX = 20
 
 Replaces = Annotated[
     list[fields.FactId],
     Meta(
-        description="Ids of older facts that this one replaces. They end, and their history stays.",
+        description="Ids of older facts that this one replaces. They end, but keep their history.",
         max_length=REPLACES_MAX,
     ),
 ]
@@ -40,17 +41,17 @@ _TIED = (
 
 
 def resolve_all(tx: Tx, names: Iterable[str], reach: ProjectAccess) -> tuple[str, ...]:
-    """The full ids, each once."""
+    """Resolve ids to full ids, without duplicates."""
     return tuple(dict.fromkeys(lookup.resolve(tx, name, reach) for name in names))
 
 
 def choose_time(tx: Tx, now: str) -> str:
-    """The time of a replacement. It is after every recorded change, so that a fact stored just now can end."""
+    """Choose a replacement time later than every recorded change, so that even a just-stored fact can be ended."""
     return times.later(effective_now(tx, times.later(now, seconds=-_MICROSECOND)), seconds=_MICROSECOND)
 
 
 def choose_end(old: Fact, since: str, now: str) -> str:
-    """When a fact ends whose successor holds from `since`. If that is not after its own start, it ends now."""
+    """Choose the end of a replaced fact: its successor's start `since`, or now if that is not after its own start."""
     end = since if since > old.valid_from else max(now, times.later(old.valid_from, seconds=_MICROSECOND))
     return min(end, old.valid_until or end)
 
@@ -67,18 +68,18 @@ def check_replaceable(old: Fact, project: str) -> None:
 
 
 def check_successor(new: Fact) -> None:
-    """Raise Conflict for a fact that cannot take the place of another. This also rules out cycles."""
+    """Raise Conflict if a fact may not replace another. This also rules out cycles."""
     fault = f"fact {short(new.id)} cannot replace another"
     if new.retired_at is not None:
         raise Conflict(f"{fault}: it was retracted", "store it again if it is true")
     if is_resolved_false(new):
         raise Conflict(f"{fault}: a person resolved it as false", "use another text")
     if replacements.read_link(new) is not None:
-        raise Conflict(f"{fault}: it was replaced itself", f"bring it back first: {describe_undo(new.id)}")
+        raise Conflict(f"{fault}: it has itself been replaced", f"restore it first: {describe_undo(new.id)}")
 
 
 def refuse_replaced(old: Fact, later: Sequence[ChainFact]) -> None:
-    """Raise Conflict if `old` has a successor that was not retracted. `later` is its chain."""
+    """Raise Conflict if `old` has a successor that was not retracted. `later` is its chain of successors."""
     if later and not later[0].retracted:
         newest = next(one for one in reversed(later) if not one.retracted)
         raise Conflict(
@@ -88,14 +89,14 @@ def refuse_replaced(old: Fact, later: Sequence[ChainFact]) -> None:
 
 
 def describe_undo(fact_id: str) -> str:
-    """The command that undoes the replacement of a fact."""
+    """Return the command that undoes the replacement of a fact."""
     return f"`cortex revise {short(fact_id)} --clear valid_until`"
 
 
 def end_replaced(
     tx: Tx, log: LogAppender, new: Fact, old_ids: Sequence[str], *, since: str, now: str, reach: ProjectAccess
 ) -> list[ChainFact]:
-    """End each old fact at `since`, and pass its pin to `new`. A fact that `new` has replaced already is left alone."""
+    """End each old fact at `since`, and pass its pin to `new`. Skip facts that `new` has already replaced."""
     check_successor(new)
     ended = []
     for fact_id in old_ids:
@@ -105,28 +106,29 @@ def end_replaced(
         if not later or later[0].id != new.id:
             refuse_replaced(old, later)
             pins.pass_pin(tx, log, old.id, new.id, new.project)
-            old = _end(tx, log, old, new.id, choose_end(old, since, now), old_ids)
+            old = _end_fact(tx, log, old, new.id, choose_end(old, since, now), old_ids)
         ended.append(replacements.to_chain_fact(old))
     return ended
 
 
 def _check_pair(old: Fact, new: Fact) -> None:
     if old.id == new.id:
-        raise Invalid(f"fact {short(old.id)} cannot replace itself", "give a new text, or leave it out of `replaces`")
+        raise Invalid(f"fact {short(old.id)} cannot replace itself", "change the text, or leave it out of `replaces`")
     check_replaceable(old, new.project)
     if new.key is not None and (new.project, new.key) == (old.project, old.key) and new.valid_from < old.valid_from:
         raise Invalid(
             f"cannot replace fact {short(old.id)}: it has the same key and begins later, at {old.valid_from}",
-            "give a later valid_from, or retract that fact if it never held",
+            "pass a later valid_from, or retract that fact if it was never true",
         )
 
 
-def _end(tx: Tx, log: LogAppender, old: Fact, new_id: str, end: str, ending: Sequence[str]) -> Fact:
+def _end_fact(tx: Tx, log: LogAppender, old: Fact, new_id: str, end: str, ending: Sequence[str]) -> Fact:
     tied: list[Any] = tx.execute(_TIED, (old.id,)).fetchall()
     ended = _record_again(
         tx, log, structs.replace(old, valid_until=end, meta={**(old.meta or {}), REPLACED_BY: new_id})
     )
-    # Of a key's values with the same start, the last one recorded holds. That must not become the ended one.
+    # Among a key's values with the same start time, the last one recorded wins. Record the others again, so that the
+    # ended fact does not become the winner.
     for (fact_id,) in tied:
         if fact_id not in ending:
             _record_again(tx, log, lookup.current(tx, fact_id))
@@ -134,7 +136,7 @@ def _end(tx: Tx, log: LogAppender, old: Fact, new_id: str, end: str, ending: Seq
 
 
 def _record_again(tx: Tx, log: LogAppender, fact: Fact) -> Fact:
-    """A revision with the salt of the one before, by which it keeps its author and votes (`memory/tally_sql.py`)."""
+    """Write a revision with the previous salt, which preserves the fact's author and votes (`memory/tally_sql.py`)."""
     content = RevisionContent(
         id=fact.id, project=fact.project, salt=read_salt(tx, fact), dated=True, **fields.as_stored(fact)
     )
@@ -142,14 +144,13 @@ def _record_again(tx: Tx, log: LogAppender, fact: Fact) -> Fact:
 
 
 def read_salt(tx: Tx, fact: Fact) -> bytes:
-    """The salt of a revision."""
     salt = value(tx, "SELECT salt FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
     assert isinstance(salt, bytes)
     return salt
 
 
 def carry_links(before: Fact, after: Fact, now: str) -> Fact:
-    """A revision keeps the record of a replacement when `meta` is set, and drops it when the fact is reopened."""
+    """Preserve the replacement links when a revision sets `meta`. Drop the successor link if the fact is reopened."""
     meta = dict(after.meta or {})
     for name in (REPLACED_BY, REPLACES_SHARED):
         if name in (before.meta or {}):
@@ -161,18 +162,18 @@ def carry_links(before: Fact, after: Fact, now: str) -> Fact:
 
 
 def only_ends_or_reopens(before: Fact, after: RevisionContent) -> bool:
-    """Whether a revision records, moves or undoes a replacement and changes nothing else."""
-    said, meta = fields.as_stored(before), msgspec.json.decode(after.meta or "{}")
+    """Check whether a revision only records, moves or undoes a replacement."""
+    previous, meta = fields.as_stored(before), msgspec.json.decode(after.meta or "{}")
     return (
         (REPLACED_BY in meta or REPLACED_BY in (before.meta or {}))
         and (replacements.strip_links(meta) or None) == (replacements.strip_links(before.meta) or None)
-        and all(getattr(after, name) == said[name] for name in said.keys() - {"meta", "valid_until"})
+        and all(getattr(after, name) == previous[name] for name in previous.keys() - {"meta", "valid_until"})
     )
 
 
 def describe_retraction(tx: Tx, fact: Fact, reach: ProjectAccess) -> list[str]:
-    """List the facts that stay ended after their successor is retracted, each with the command to restore it."""
+    """Describe the facts that stay ended after their successor is retracted, each with the command to restore it."""
     return [
-        f"Fact {short(old.id)}, which it replaced, stays ended. If that still holds: {describe_undo(old.id)}."
+        f"Fact {short(old.id)}, which it replaced, stays ended. To restore it: {describe_undo(old.id)}."
         for old in replacements.list_predecessors(tx, fact, reach)[:REPLACES_MAX]
     ]

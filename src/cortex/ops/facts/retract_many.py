@@ -1,4 +1,4 @@
-"""The operation that retracts many facts. It previews unless confirmed."""
+"""The operation that retracts many facts. It only previews unless confirmed."""
 
 from typing import ClassVar, Literal
 
@@ -13,12 +13,12 @@ from cortex.ops.facts.selection import SELECTOR_OPTIONS, FactSelector, bulk_remo
 from cortex.ops.journal import Command
 from cortex.ops.operation import Cli, Order, Request
 
-# Facts retracted in one transaction; other writers get their turn in between.
+# Facts retracted per transaction. Other writers can run between batches.
 RETRACT_BATCH_FACTS = 250
 
 
 class FactsRetracted(Command[None], frozen=True, kw_only=True, tag="facts_retracted"):
-    """The belief in several facts ended. Those that were retracted or erased meanwhile are passed over."""
+    """The command that retracts several facts. It skips any that are already retracted or erased."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -31,7 +31,10 @@ class FactsRetracted(Command[None], frozen=True, kw_only=True, tag="facts_retrac
 
 
 class RetractedFacts(Struct, frozen=True, kw_only=True):
-    """How many facts were retracted, or would be, and the ten `newest` as they were. `digest` identifies them all."""
+    """The number of facts that were retracted, or that would be.
+
+    `newest` lists the ten newest as they were before. `digest` identifies the complete selection.
+    """
 
     state: Literal["preview", "retracted"]
     facts: int
@@ -41,7 +44,7 @@ class RetractedFacts(Struct, frozen=True, kw_only=True):
 
 
 class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Stop believing many facts."""
+    """Retract many facts."""
 
 
 @bulk_removal(
@@ -51,9 +54,9 @@ class RetractFacts(FactSelector, Request[RetractedFacts], frozen=True, kw_only=T
     http=("POST /v1/retract",),
 )
 async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
-    """Retract facts by ids, filters or project.
+    """Retract facts by id, filter or project.
 
-    Shows them first. Their history stays.
+    Shows a preview first. The facts keep their history.
     """
     ids, digest, newest, note = await select_facts(ctx, request, believed_only=True)
     if request.yes:

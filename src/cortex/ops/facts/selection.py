@@ -1,4 +1,4 @@
-"""Choosing the facts that are retracted or erased together: by ids, by filters, or a whole project."""
+"""Selection of facts for bulk retraction or erasure: by id, by filter, or a whole project."""
 
 import hashlib
 from functools import partial
@@ -29,8 +29,10 @@ bulk_removal = partial(
     operation, effect="write", order="gossip", file="needed", scope="admin", confined=True, slow=True
 )
 
-Yes = Annotated[bool, Meta(description="Do it. Without this the answer is only a preview.")]
-Digest = Annotated[str, Meta(description="The `digest` of a preview: refuse if the facts differ now.", max_length=64)]
+Yes = Annotated[bool, Meta(description="Apply the change. Without this, only a preview is returned.")]
+Digest = Annotated[
+    str, Meta(description="The `digest` from a preview. Fail if the selection has changed since.", max_length=64)
+]
 
 
 class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -57,26 +59,26 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     if_digest: Digest | None = None
 
     def check(self) -> None:
-        """Raise Invalid unless the facts are chosen in exactly one way."""
+        """Raise Invalid unless the facts are selected in exactly one way."""
         fields.check_name("agent", self.agent)
         fields.check_range(self.since, self.until)
         filtered = bool(self.tags or self.source or self.types or self.agent or self.since or self.until)
         if (ways := bool(self.ids) + filtered + self.whole_project) != 1:
             raise Invalid(
-                "the facts are chosen in more than one way" if ways else "no facts are chosen",
-                "give ids, or filters (tag, source, type, agent, since, until), or the whole project",
+                "ids, filters and the whole project cannot be combined" if ways else "no facts were selected",
+                "specify one of these: ids, filters (tag, source, type, agent, since, until), or the whole project",
             )
         if self.all_projects and not filtered:
-            raise Invalid("all projects are searched only with a filter", "add a filter, or leave that out")
+            raise Invalid("selecting from all projects requires a filter", "add a filter, or select from one project")
 
     def to_filters(self, ctx: Context, projects: tuple[str, ...] | None) -> lookup.Filters:
-        """All filters but the source. Raises Invalid for a type or tag that no fact can have."""
+        """Convert all filters except `source`. Raises Invalid for an invalid type or tag."""
         filters = fields.filters(ctx, projects, self.types, self.tags).dated(self.since, self.until)
         return structs.replace(filters, agent=self.agent)
 
 
 class SelectedFacts(NamedTuple):
-    """The ids, newest first; a digest of them; the first few facts in full; and a note on other nodes."""
+    """The selected ids (newest first), their digest, the first few facts in full, and a note about other nodes."""
 
     ids: list[str]
     digest: str
@@ -85,7 +87,7 @@ class SelectedFacts(NamedTuple):
 
 
 async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: bool = False) -> SelectedFacts:
-    """Raises NotFound for an unknown id, and Conflict if the facts are not those of the selector's digest."""
+    """Select the facts. Raises NotFound for an unknown id, and Conflict if they do not match `if_digest`."""
     ids = [await resolve_id(ctx, name) for name in selector.ids]
     projects = None if ids else fields.list_projects(ctx, selector.project, every=selector.all_projects)
     filters = selector.to_filters(ctx, projects)
@@ -97,14 +99,14 @@ async def select_facts(ctx: Context, selector: FactSelector, *, believed_only: b
 
     selected = await ctx.database.read(read)
     if selector.if_digest not in (None, selected.digest):
-        raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
+        raise Conflict("the facts have changed since the preview; nothing was done", "run the preview again")
     if not selected.ids:
         return selected
     return selected._replace(note=await check_bulk_removal(ctx, confirmed=selector.yes))
 
 
 async def check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
-    """Return a preview's note on the other copies. Raises Forbidden for a `confirmed` removal that the hub refuses."""
+    """Describe the effect on other machines. Raises Forbidden if the hub would refuse a confirmed removal."""
     if stat_or_none(ctx.settings.hub_file) is None:
         devices = await ctx.database.read(hub_state.list_devices)
         return "This also applies to the devices that sync with this hub." if devices else ""
@@ -113,8 +115,8 @@ async def check_bulk_removal(ctx: Context, *, confirmed: bool) -> str:
         return "This also applies to the hub and to all its devices."
     if confirmed:
         raise Forbidden(
-            "cannot remove facts in bulk: that would also remove them on the hub, where it needs the scope 'admin',"
-            " and this device's API key has 'write'",
+            "cannot remove facts in bulk: the hub requires the scope 'admin' for that, but this device's API key has "
+            "only 'write'",
             "ask an admin to run it on the hub, or remove the facts one by one",
         )
     return "This would also apply to the hub, so it will be refused: this device's API key lacks the scope 'admin'."

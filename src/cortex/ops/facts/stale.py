@@ -1,4 +1,4 @@
-"""Finds the stale facts in a list, by the same rules as `audit`."""
+"""Detection of stale facts for `list`, by the same rules as `audit`."""
 
 from typing import NamedTuple
 
@@ -20,17 +20,17 @@ _DAY_SECONDS = 86_400
 
 
 class StaleFacts(NamedTuple):
-    """The part of the test that SQL can do, and how many facts cite code that could not be checked."""
+    """The SQL part of the staleness test, and the number of facts whose code could not be checked."""
 
     staleness: Staleness
     unchecked: int
 
     def narrow(self, filters: Filters) -> Filters:
-        """Filters that pass every stale fact, and few others."""
+        """Return filters that match every stale fact and few others."""
         return structs.replace(filters, stale=self.staleness, hide_false=True)
 
     def includes(self, fact: Fact) -> bool:
-        """Whether a fact that passed those filters is stale. Age does not count for documents and junk."""
+        """Check whether a fact that matched `narrow` is stale. Facts from documents and junk never go stale by age."""
         if fact.id in self.staleness.outdated_ids:
             return True
         if document_names.document(fact.key, fact.source):
@@ -49,7 +49,7 @@ class StaleFacts(NamedTuple):
 
 
 async def find_stale(ctx: Context, filters: Filters, view: TimeView) -> StaleFacts:
-    """Compare the code that the facts cite with the caller's tree."""
+    """Find stale facts by comparing their anchors with the caller's tree."""
     anchored = await ctx.database.read(lambda tx: stored.find_anchored(tx, filters, view))
     checked = await attach_to_all(ctx, anchored, wait=True)
     outdated = frozenset(fact.id for fact in checked if any(anchor.is_outdated for anchor in fact.anchors))

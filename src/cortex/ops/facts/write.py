@@ -39,19 +39,19 @@ _LINES = fields_with("line")
 
 Clearable = Literal["tags", "key", "source", "meta", "thread", "seq", "valid_until", "anchors"]
 Compare = Annotated[
-    bool, Meta(description="Name the nearest facts in the answer. Default: yes, except in a rapid run of stores.")
+    bool, Meta(description="List similar facts in the response. Default: true, except during a burst of stores.")
 ]
 DetectPreference = Annotated[
     bool,
     Meta(
-        description="Store a personal preference in the project `user` with the type preference, unless those are"
-        " given. Default: over MCP, and on the command line where no setting names the project."
+        description="Detect a personal preference, and default its project to `user` and its type to `preference`. "
+        "Default: on for MCP, and on the command line unless a setting names the project."
     ),
 ]
 
 
 class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A fact to be stored. Without a type it is knowledge."""
+    """A fact to store. The default type is `knowledge`."""
 
     content: fields.Content
     type: fields.Type | None = None
@@ -59,7 +59,7 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     key: fields.Key | None = None
     source: fields.Source | None = None
     meta: fields.MetaObject | None = None
-    confidence: Annotated[Confidence, Meta(description="stated, or inferred by the author.")] = "stated"
+    confidence: Annotated[Confidence, Meta(description="Whether the fact was stated or inferred.")] = "stated"
     thread: fields.Thread | None = None
     seq: fields.Seq | None = None
     valid_from: fields.ValidFrom | None = None
@@ -69,7 +69,7 @@ class NewFact(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     replaces: replacing.Replaces = []
 
     def check(self) -> None:
-        """Raise Invalid or TooLarge for what the field types alone do not say."""
+        """Raise Invalid or TooLarge for errors that the field types cannot express."""
         fields.check_content(self.content)
         _check_names(self)
         for tag in self.tags:
@@ -87,7 +87,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     allow_secret: refuse_secrets.AllowSecret = False
     compare: Compare | None = None
     detect_preference: DetectPreference | None = None
-    private: Annotated[bool, Meta(description="Keep it on this machine, in the private file.")] = False
+    private: Annotated[bool, Meta(description="Store it only on this machine, in the private database.")] = False
 
 
 @operation(
@@ -111,10 +111,10 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
 async def store(ctx: Context, request: StoreFact) -> StoredFact:
     """Store one fact in shared memory.
 
-    One self-contained sentence: a decision with its reason, a preference, a fix, a fact that is not obvious. Give
-    `replaces` for facts that it outdates, or `key` for a value that changes. A fact stored twice is kept once.
+    Write one self-contained sentence: a decision with its reason, a preference, a fix, or a non-obvious fact. Pass
+    `replaces` for facts that it supersedes, or `key` for a value that changes. Duplicates are stored once.
     """
-    if request.private:  # the owner's requests were routed to the private file before
+    if request.private:  # The owner's private stores were already routed elsewhere.
         raise Invalid("an API key cannot store a private fact", "store it with Cortex on your own machine")
     note = None
     if _is_personal_preference(ctx, request):
@@ -137,10 +137,10 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
 
 
 async def _confirm_known(ctx: Context, fact: StoredFact) -> StoredFact:
-    """Count a repeat of another agent's fact as a vote. Only over MCP is it on record what the caller was shown."""
+    """Count a repeat of another agent's fact as a vote. This needs MCP, which records what the caller was shown."""
     if ctx.caller.face != "mcp" or not (fact.duplicate or fact.nearest or fact.similar_to):
         return fact
-    from cortex.ops.votes.confirming import confirm_known  # other stores need not load the rules for paraphrases
+    from cortex.ops.votes.confirming import confirm_known  # imported late for fast start-up
 
     return await confirm_known(ctx, fact)
 
@@ -161,7 +161,7 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
-        """Check each fact and name the one that is wrong."""
+        """Check each fact. An error names the position of the invalid one."""
         for number, fact in enumerate(self.facts):
             with name_position(number):
                 fact.check()
@@ -173,7 +173,7 @@ class StoreFacts(Request["StoredFacts"], frozen=True, kw_only=True):
 
 
 class StoredFacts(Struct, frozen=True, kw_only=True):
-    """The facts of a batch in the order given."""
+    """The facts of a batch, in request order."""
 
     facts: list[StoredFact]
     stored: int
@@ -193,7 +193,10 @@ class StoredFacts(Struct, frozen=True, kw_only=True):
     example={"facts": [{"content": "Invoices are sent on the 3rd"}, {"content": "Reminders on the 20th"}]},
 )
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
-    """Store several facts in one transaction: all of them, or none and the wrong one named."""
+    """Store several facts in one transaction.
+
+    If one fact is invalid, none is stored and the error names it.
+    """
     command = await asyncio.to_thread(decide_all, ctx, list(request.facts), request.allow_secret)
     await _refuse_user_facts(ctx, command.facts)
     command, anchor_notes = await anchoring.anchor_new(ctx, command, [fact.at for fact in request.facts])
@@ -206,13 +209,13 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
         stored = [await _confirm_known(ctx, fact) for fact in stored]
     stored[-1] = write_guard.add_notes(stored[-1], warnings)
     if len(stored) == 1:
-        stored = [structs.replace(stored[0], nearest=[], replaces=None)]  # as in a batch of any other size
+        stored = [structs.replace(stored[0], nearest=[], replaces=None)]  # Match the response of larger batches.
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
 
 class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
-    """Replace parts of what is believed of a fact; what is not given stays as it is."""
+    """Change fields of a fact. Omitted fields keep their values."""
 
     id: fields.FactId
     content: fields.Content | None = None
@@ -221,7 +224,7 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     key: fields.Key | None = None
     source: fields.Source | None = None
     meta: fields.MetaObject | None = None
-    confidence: Annotated[Confidence, Meta(description="stated, or inferred by the author.")] | None = None
+    confidence: Annotated[Confidence, Meta(description="Whether the fact was stated or inferred.")] | None = None
     thread: fields.Thread | None = None
     seq: fields.Seq | None = None
     valid_from: fields.ValidFrom | None = None
@@ -229,18 +232,18 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     at: anchoring.At | None = None
     confirm: anchoring.Confirm = False
     replaces: replacing.Replaces = []
-    clear: Annotated[list[Clearable], Meta(description="Fields to make empty.")] = []
+    clear: Annotated[list[Clearable], Meta(description="Fields to clear.")] = []
     if_revision: fields.IfRevision | None = None
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
-        """Raise Invalid or TooLarge for what the field types alone do not say."""
+        """Raise Invalid or TooLarge for errors that the field types cannot express."""
         changed = self.changes() | ({"anchors": self.at} if self.at is not None or self.confirm else {})
         if not (changed or self.clear or self.replaces):
-            raise Invalid("nothing to revise", "give the fields that change, or clear some")
+            raise Invalid("nothing to revise", "pass the fields to change or clear")
         both = sorted(set(self.clear) & changed.keys())
         if both:
-            raise Invalid(f"{both[0]} is both given and cleared", "do one of them")
+            raise Invalid(f"cannot both set and clear {both[0]}", "choose one")
         if self.content is not None:
             fields.check_content(self.content)
         _check_names(self)
@@ -249,8 +252,8 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
         fields.meta_text(self.meta)
 
     def changes(self) -> dict[str, Any]:
-        """The fields that were given."""
-        return {name: given for name in FACT_FIELDS if (given := getattr(self, name)) is not None}
+        """Return the fields that the request sets."""
+        return {name: new_value for name in FACT_FIELDS if (new_value := getattr(self, name)) is not None}
 
 
 @operation(
@@ -268,10 +271,10 @@ class ReviseFact(Request[WrittenFact], frozen=True, kw_only=True):
     example={"id": "4f3a9c2e", "content": "Invoices are sent on the 5th"},
 )
 async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
-    """Correct or update a fact: what is given replaces what was believed, the rest stays.
+    """Correct or update a fact.
 
-    Every revision is kept. `replaces` ends older facts in favour of this one; clearing their `valid_until` undoes
-    that. `if_revision` refuses the change when somebody else revised the fact meanwhile.
+    Omitted fields keep their values, and every revision is kept. `replaces` ends older facts; clear their `valid_until`
+    to undo that. With `if_revision`, the change fails if the fact was revised since.
     """
 
     def read(tx: Tx) -> tuple[Fact, bytes, tuple[str, ...], str]:
@@ -291,7 +294,7 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
             )
             return await attach_anchors(ctx, written_fact(before, after.personal, slot_before=slot, slot_now=slot))
         if replacing.only_ends_or_reopens(before, after):
-            after = structs.replace(after, salt=salt)  # so it keeps its author and votes
+            after = structs.replace(after, salt=salt)  # The same salt preserves the author and votes.
         command = FactRevised(
             actor=ctx.caller.actor,
             at=max(ctx.now(), earliest),
@@ -306,12 +309,14 @@ async def revise(ctx: Context, request: ReviseFact) -> WrittenFact:
             if request.if_revision is not None:
                 raise
     raise Unavailable(
-        f"fact {request.id} changed {_REVISE_ATTEMPTS_MAX} times meanwhile", "try again", retry_after_ms=200
+        f"cannot revise fact {request.id}: it was changed concurrently {_REVISE_ATTEMPTS_MAX} times in a row",
+        "try again",
+        retry_after_ms=200,
     )
 
 
 class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
-    """Stop believing a fact."""
+    """Retract a fact."""
 
     id: fields.FactId
     if_revision: fields.IfRevision | None = None
@@ -329,7 +334,10 @@ class RetractFact(Request[ChangedFact], frozen=True, kw_only=True):
     confined=True,
 )
 async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
-    """Stop believing a fact that turned out wrong. Its history stays; search and recall no longer show it."""
+    """Withdraw a fact that turned out to be wrong.
+
+    Search and recall no longer show it, but its history is kept.
+    """
     fact_id = await resolve_id(ctx, request.id)
     command = FactRetracted(
         actor=ctx.caller.actor, at=ctx.now(), fact_id=fact_id, if_revision=request.if_revision, reach=ctx.reach.patterns
@@ -338,7 +346,7 @@ async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
 
 
 class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
-    """Delete a fact for good."""
+    """Permanently erase a fact."""
 
     id: fields.FactId
 
@@ -350,40 +358,43 @@ class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
     file="needed",
     method="forget",
     cli=(Cli("forget ID"),),
-    mcp=Tool("all", title="Forget a fact for good", destructive=True),
+    mcp=Tool("all", title="Permanently erase a fact", destructive=True),
     http=("POST /v1/facts/{id}/forget",),
     confined=True,
     slow=True,
 )
 async def forget(ctx: Context, request: ForgetFact) -> ForgetReceipt:
-    """Erase a fact for good: text and salt of every revision, index rows, and what the raw files held of them.
+    """Permanently erase a fact and its history.
 
-    The ledger keeps that something was erased, not what. Cannot be undone; `retract` keeps the history.
+    Removes every revision from the database, its indexes and its raw files. The ledger records the erasure, but not the
+    text. This cannot be undone; use `retract` to keep the history.
     """
-    from cortex.ops.facts.erase import erase_fact  # a store should not wait for its imports
+    from cortex.ops.facts.erase import erase_fact  # imported late for fast start-up
 
     fact_id = await resolve_id(ctx, request.id)
     if len(plain(request.id)) < 32 and await ctx.database.read(journal.read_ordering) != "local":
-        # It may stand for another fact on the member that showed it, one that has not arrived here yet.
-        raise Invalid(f"{request.id!r} is a shortened id", f"in a cluster give the full id; here it matches {fact_id}")
+        # On the member that showed the short id, it may mean another fact, which has not reached this member yet.
+        raise Invalid(
+            f"{request.id!r} is a shortened id", f"a cluster requires the full id; on this node it matches {fact_id}"
+        )
     return await erase_fact(ctx, fact_id)
 
 
 async def resolve_id(ctx: Context, name: str) -> str:
-    """The full id for what a caller gave; a caller that must give the whole id may not shorten it."""
+    """Resolve an id to the full id. Raises Invalid for a short id if the caller must use full ids."""
     if ctx.caller.full_ids and len(plain(name)) < 32:
-        raise Invalid(f"{name!r} is a shortened id", "give the full id, as `cortex_show` has it")
+        raise Invalid(f"{name!r} is a shortened id", "pass the full id, which `cortex_show` returns")
     return await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
 
 
-def _check_names(given: NewFact | ReviseFact) -> None:
+def _check_names(fact: NewFact | ReviseFact) -> None:
     for name in _LINES:
-        if (text := getattr(given, name)) is not None:
+        if (text := getattr(fact, name)) is not None:
             fields.check_name(name, text)
 
 
 def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
-    """The command that stores these facts. An error names the position of the wrong one."""
+    """Build the command that stores these facts. An error names the position of the invalid fact."""
     now = ctx.now()
     decided = []
     for number, fact in enumerate(new):
@@ -393,7 +404,7 @@ def decide_all(ctx: Context, new: list[Any], allow_secret: bool) -> FactsStored:
 
 
 async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[str]]) -> FactsStored:
-    """The command with the full ids of the facts that each new one replaces."""
+    """Resolve the ids of the facts that each new fact replaces, and add them to the command."""
     if not any(names):
         return command
 
@@ -409,50 +420,50 @@ async def resolve_replaced(ctx: Context, command: FactsStored, names: list[list[
 
 
 def decide(ctx: Context, fact: NewFact, now: str, *, allow_secret: bool = False) -> RevisionContent:
-    """Settle what `apply` may not: id, salt, times, project. Raises Sensitive for what is not to be stored."""
-    said = fields.as_stored(fact)
-    said["type"] = said["type"] or "knowledge"
-    said["valid_from"] = said["valid_from"] or now
-    _check_interval(said["valid_from"], said["valid_until"])
-    said["id"], said["project"] = ctx.new_id(), fields.project_name(ctx, fact.project)
-    said["salt"], said["dated"] = ctx.new_salt(), fact.valid_from is not None
-    new = RevisionContent(**said)
+    """Assign a new fact's id, salt, times and project, which `apply` must not choose. Raises Sensitive for a secret."""
+    values = fields.as_stored(fact)
+    values["type"] = values["type"] or "knowledge"
+    values["valid_from"] = values["valid_from"] or now
+    _check_interval(values["valid_from"], values["valid_until"])
+    values["id"], values["project"] = ctx.new_id(), fields.project_name(ctx, fact.project)
+    values["salt"], values["dated"] = ctx.new_salt(), fact.valid_from is not None
+    new = RevisionContent(**values)
     return refuse_secrets.check_secrets(ctx, new, allow_secret=allow_secret)
 
 
 def decide_revision(ctx: Context, request: ReviseFact, before: Fact) -> RevisionContent:
-    """The revision that follows `before`. Raises Sensitive for what is not to be stored."""
+    """Build the revision that follows `before`. Raises Sensitive for a secret."""
     cleared: dict[str, Any] = {name: [] if name == "tags" else None for name in request.clear}
-    said = fields.as_stored(
+    values = fields.as_stored(
         replacing.carry_links(before, structs.replace(before, **request.changes() | cleared), ctx.now())
     )
-    _check_interval(said["valid_from"], said["valid_until"])
+    _check_interval(values["valid_from"], values["valid_until"])
     after = RevisionContent(
         id=before.id,
         project=before.project,
-        **said,
+        **values,
         salt=ctx.new_salt(),
         dated=True,
     )
-    return refuse_secrets.check_secrets(ctx, after, allow_secret=request.allow_secret, given=request.changes())
+    return refuse_secrets.check_secrets(ctx, after, allow_secret=request.allow_secret, names=request.changes())
 
 
 def is_unchanged(after: RevisionContent, before: Fact) -> bool:
-    """Whether a revision says what the fact says already."""
+    """Check whether a revision is identical to the fact's current state."""
     return before.retired_at is None and said_by(after) == tuple(fields.as_stored(before).values())
 
 
 def _check_interval(valid_from: str, valid_until: str | None) -> None:
     if valid_until is not None and valid_until <= valid_from:
-        raise Invalid(f"valid_until {valid_until} is not after valid_from {valid_from}", "give a later end")
+        raise Invalid(f"valid_until {valid_until} is not after valid_from {valid_from}", "pass a later valid_until")
 
 
 async def _refuse_user_facts(ctx: Context, facts: Iterable[RevisionContent]) -> None:
-    """Such a fact could neither be shared nor be put among the owner's private ones."""
+    """Refuse `user` facts from an API key if that project is private: they can be neither shared nor the owner's."""
     if ctx.caller.grant.key is None or not ctx.private.exists() or all(fact.project != USER for fact in facts):
         return
     if await ctx.private.keeps_user():
         raise Forbidden(
-            "an API key cannot store a personal fact here: this node keeps the project `user` private",
+            "an API key cannot store a personal fact here: the project `user` is private on this server",
             "store it with Cortex on your own machine, or name a shared project",
         )

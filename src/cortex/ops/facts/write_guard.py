@@ -17,19 +17,18 @@ F = TypeVar("F", bound=ChangedFact)
 
 
 async def read_warnings(ctx: Context) -> list[str]:
-    """Warnings for the write that follows: a clock that jumped, and a log that does not reach the hub."""
+    """Return warnings for the next write if the clock has jumped or changes are not reaching the hub."""
     find = partial(_find_warnings, settings=ctx.settings, now=ctx.now())
     warnings = ctx.database.try_read_now(find)
     return await ctx.database.read(find) if warnings is None else warnings
 
 
 def add_notes(fact: F, notes: list[str]) -> F:
-    """The fact with further notes."""
     return structs.replace(fact, notes=[*fact.notes, *notes]) if notes else fact
 
 
 async def commit_with_warnings(ctx: Context, command: Command[F]) -> F:
-    """Commit a change of one fact, and put the warnings into its notes."""
+    """Commit a change to one fact, and add any warnings to its notes."""
     warnings = await read_warnings(ctx)
     return add_notes(await ctx.journal.commit(command), warnings)
 
@@ -40,7 +39,9 @@ def _find_warnings(tx: Tx, settings: Settings, now: str) -> list[str]:
     if isinstance(last, str) and times.is_stored(last):
         gap_seconds = (times.micros(now) - times.micros(last)) // 1_000_000
         if gap_seconds > limits.CLOCK_JUMP_DAYS * 86_400:
-            warnings.append(f"the clock says {now}, {gap_seconds // 86_400} days after the last change; check it")
+            warnings.append(
+                f"the clock shows {now}, {gap_seconds // 86_400} days after the last change; check that it is correct"
+            )
         elif -gap_seconds > limits.CLOCK_STEP_SECONDS:
             warnings.append(f"the ledger is dated {last}, ahead of the clock; run `cortex doctor`")
     if not settings.hub_file.exists():

@@ -1,1 +1,1 @@
-"""Operations on the file and the node that serves it: status, backup, doctor, API keys, health."""
+"""Operations on the database and its server: status, backup, doctor, API keys and health."""

@@ -1,4 +1,4 @@
-"""Who comes in with an API key: what it grants, looked up for every request, and how many requests it has left."""
+"""Authentication and rate limiting of API keys, with a cache of their permissions."""
 
 import asyncio
 import time
@@ -19,20 +19,22 @@ from cortex.ops.permissions import Permissions
 
 @dataclass(frozen=True, eq=False)
 class ApiKeyAccess:
-    """Who a key stands for. Each look-up gives its own, so that what is kept by it ends with it."""
+    """The identity and permissions of an API key.
+
+    Instances compare by identity, so data cached for an instance is dropped when the key is read again.
+    """
 
     name: str
     grant: Permissions
     per_minute: int | None
-    # Read on a member that its cluster has removed, so the key may have been revoked since.
+    # True on a member that was removed from its cluster, where the key may have been revoked unnoticed.
     is_stale: bool = False
 
 
 class ApiKeyCache:
-    """Who may call a node. What it remembers of a key holds until the next commit of any process.
+    """A cache of API keys that any commit by any process invalidates. Use it on a single event loop.
 
-    So a key that is revoked is refused from that commit on. Expiry needs no commit: every look-up reads the clock.
-    To be used on one event loop.
+    A revoked key is therefore refused at once. Expiry needs no commit, because every lookup reads the clock.
     """
 
     def __init__(self, database: Database, clock: Callable[[], str] = times.now) -> None:
@@ -40,88 +42,94 @@ class ApiKeyCache:
         self._database = database
         self._version: int | None = None
         self._known: dict[bytes, ApiKeyAccess] = {}
-        # By key: the requests left, and when that was so.
+        # For each key: the requests left, and the time of that count.
         self._left: dict[str, tuple[float, float]] = {}
         self._noted: dict[str, float] = {}
         self._noting: set[asyncio.Task[None]] = set()
 
     def admit(self, secret: str, *, allow_stale: bool = False) -> ApiKeyAccess:
-        """Raises Unauthenticated for an unknown, revoked or expired key, RateLimited if it has no requests left."""
+        """Admit a request. Raises Unauthenticated for an unknown, revoked or expired key, or RateLimited."""
         return self.readmit(api_keys.digest(secret), allow_stale=allow_stale)
 
     def readmit(self, hashed: bytes, *, allow_stale: bool = False) -> ApiKeyAccess:
-        """The same for a key of which only the digest is known, as of one that somebody signed in with."""
-        found = self._look(hashed)
-        if found is None:
+        """Admit a request by the key's digest, for example for a user who signed in earlier."""
+        access = self._look_up(hashed)
+        if access is None:
             raise Unauthenticated(
-                "the API key is not valid", "`cortex key create --name N` makes one; revoked ones stay so"
+                "the API key is not valid", "it may have been revoked; create one with `cortex key create --name N`"
             )
-        if found.is_stale and not allow_stale:
+        if access.is_stale and not allow_stale:
             raise MemberRemoved
-        if has_expired(found.grant.expires_at, self._clock()):
+        if has_expired(access.grant.expires_at, self._clock()):
             raise Unauthenticated(
-                f"the API key expired at {str(found.grant.expires_at)[:19]}Z",
+                f"the API key expired at {str(access.grant.expires_at)[:19]}Z",
                 "ask for a new one; an admin creates it with `cortex key create --name N`",
             )
-        assert found.grant.key is not None
-        if found.per_minute is not None:
-            self._take(found.grant.key, found.per_minute)
-        if time.monotonic() - self._noted.get(found.grant.key, -limits.KEY_USED_SECONDS) >= limits.KEY_USED_SECONDS:
-            self._note(found.grant.key)
-        return found
+        assert access.grant.key is not None
+        if access.per_minute is not None:
+            self._take_token(access.grant.key, access.per_minute)
+        if time.monotonic() - self._noted.get(access.grant.key, -limits.KEY_USED_SECONDS) >= limits.KEY_USED_SECONDS:
+            self._record_use(access.grant.key)
+        return access
 
     def known(self, secret: str) -> ApiKeyAccess | None:
-        """Whom a key stands for now, without taking one of its requests; None if not valid. Raises Unavailable."""
-        found = self._look(api_keys.digest(secret))
-        return None if found is None or found.is_stale or has_expired(found.grant.expires_at, self._clock()) else found
+        """Look up a key without counting a request. Return None if it is not valid. Raises Unavailable."""
+        access = self._look_up(api_keys.digest(secret))
+        return (
+            None if access is None or access.is_stale or has_expired(access.grant.expires_at, self._clock()) else access
+        )
 
     async def settle(self) -> None:
-        """Let what is being written down of keys in use be finished, before the file is closed."""
+        """Wait for pending last-use updates. Call this before closing the database."""
         if self._noting:
             await asyncio.wait(self._noting)
 
-    def _look(self, hashed: bytes) -> ApiKeyAccess | None:
+    def _look_up(self, hashed: bytes) -> ApiKeyAccess | None:
         version = self._database.version()
         if version is None or version != self._version:
             self._known.clear()
             self._version = version
-        if (known := self._known.get(hashed)) is not None:
-            return known
-        # A list, since None says that the file could not be read.
-        found = self._database.try_read_now(lambda tx: _read(tx, hashed))
-        if found is None:
+        if (cached := self._known.get(hashed)) is not None:
+            return cached
+        # The result is a list, because None means that the database could not be read.
+        matches = self._database.try_read_now(lambda tx: _read(tx, hashed))
+        if matches is None:
             raise Unavailable("API keys cannot be looked up now", "try again", retry_after_ms=100)
-        if found and version is not None:
-            self._known[hashed] = found[0]
-        return found[0] if found else None
+        if matches and version is not None:
+            self._known[hashed] = matches[0]
+        return matches[0] if matches else None
 
-    def _take(self, key: str, per_minute: int) -> None:
-        """Take one request out of a bucket that holds those of a minute, and fills evenly."""
+    def _take_token(self, key: str, per_minute: int) -> None:
+        """Take one request from a token bucket that holds a minute's requests and refills at a constant rate."""
         now = time.monotonic()
         left, at = self._left.get(key, (float(per_minute), now))
         left = min(float(per_minute), left + (now - at) * per_minute / 60)
         if left < 1:
             self._left[key] = left, now
             wait = int((1 - left) * 60_000 / per_minute) + 1
-            raise RateLimited(f"this key has {per_minute} requests a minute", "slow down", retry_after_ms=wait)
+            raise RateLimited(
+                f"rate limit exceeded: this API key allows {per_minute} requests a minute",
+                "slow down",
+                retry_after_ms=wait,
+            )
         self._left[key] = left - 1, now
 
-    def _note(self, key: str) -> None:
-        """Write down that a key is in use. Nobody waits for it."""
+    def _record_use(self, key: str) -> None:
+        """Record in the background that a key was used."""
         self._noted[key] = time.monotonic()
-        task = asyncio.ensure_future(_used(self._database, key))
+        task = asyncio.ensure_future(_write_last_used(self._database, key))
         self._noting.add(task)
         task.add_done_callback(self._noting.discard)
 
 
-async def _used(database: Database, key: str) -> None:
+async def _write_last_used(database: Database, key: str) -> None:
     at = times.now()
     try:
         await database.write(
             lambda tx: tx.execute("UPDATE api_key SET last_used_at = ? WHERE id = ?", (at, key)) and None
         )
     except CortexError:
-        pass  # a file that cannot be written to now still answers; the next minute tries again
+        pass  # Requests still work if the database is not writable. The next minute tries again.
 
 
 def _read(tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:

@@ -1,4 +1,4 @@
-"""Operations on API keys: what lets somebody reach this memory through a node."""
+"""Operations on API keys, which grant access to a server."""
 
 import asyncio
 import hashlib
@@ -27,29 +27,30 @@ KEY_RATE_MAX = 10_000_000
 
 _PREFIX = "ctx_"
 
-# The SQL condition for a key that is accepted. Its parameter is the current time.
+# The SQL condition for a valid key. Its parameter is the current time.
 VALID = "revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
 
 _decode_patterns = msgspec.json.Decoder(tuple[str, ...]).decode
 
 
 class ApiKey(Struct, frozen=True, kw_only=True):
-    """What is known of a key. The key itself is shown once, when it is made."""
+    """The details of an API key. The secret is not included: it is shown only once, when the key is created."""
 
     id: str
     name: str
     scopes: list[Scope]
-    projects: Annotated[list[str] | None, Meta(description="Patterns of the projects it reaches; null for all.")]
+    projects: Annotated[list[str] | None, Meta(description="Patterns of the projects it may access; null for all.")]
     agent: str | None
     per_minute: int | None
     created_at: str
     created_by: str
     revoked_at: str | None
-    last_used_at: Annotated[str | None, Meta(description="To within a minute.")]
+    last_used_at: Annotated[str | None, Meta(description="The time of last use, accurate to a minute.")]
     expires_at: Annotated[str | None, Meta(description="The key is refused from this time on; null for never.")] = None
     expired: bool = False
     confirmed: Annotated[
-        dict[str, bool], Meta(description="When a key is made or revoked in a cluster: which members know of that.")
+        dict[str, bool],
+        Meta(description="After creating or revoking a key in a cluster: which members have confirmed it."),
     ] = {}
 
 
@@ -57,34 +58,32 @@ K = TypeVar("K", bound=ApiKey)
 
 
 class NewApiKey(ApiKey, frozen=True, kw_only=True):
-    """A key, with the secret that nobody can show again."""
+    """A new API key with its secret, which cannot be shown again."""
 
     secret: str
 
 
 class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
-    """Make an API key."""
+    """Create an API key."""
 
-    name: Annotated[str, Meta(description="What it is for.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    name: Annotated[str, Meta(description="A name for the key.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
     scopes: Annotated[
         list[str],
         Meta(
-            description="What it may do: read, write, admin; each with those before it. Default: read.",
+            description="The scope: read, write or admin. Each includes those before it. Default: read.",
             max_length=3,
         ),
     ] = []
     projects: Annotated[
         list[str],
         Meta(
-            description="Only these projects; `*` stands for any text. All unless given.",
+            description="Allow only these projects; `*` is a wildcard. Default: all.",
             max_length=KEY_PATTERNS_MAX,
         ),
     ] = []
-    agent: (
-        Annotated[str, fields.pattern(fields.AGENT, fields.AGENT_FORM, "The agent that whoever has it acts as.")] | None
-    ) = None
+    agent: Annotated[str, fields.pattern(fields.AGENT, fields.AGENT_FORM, "Always act as this agent.")] | None = None
     per_minute: (
-        Annotated[int, Meta(description="Most requests in a minute; no limit unless given.", ge=1, le=KEY_RATE_MAX)]
+        Annotated[int, Meta(description="Maximum requests per minute. Default: no limit.", ge=1, le=KEY_RATE_MAX)]
         | None
     ) = None
     expires: (
@@ -96,15 +95,17 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
     ) = None
 
     def check(self) -> None:
-        """Raise Invalid for a scope there is not, or a pattern that no project can fit."""
+        """Raise Invalid for an unknown scope, or a pattern that no project name can match."""
         fields.check_name("name", self.name)
-        for scope in _apart(self.scopes):
+        for scope in _split_commas(self.scopes):
             if scope not in SCOPES:
-                raise Invalid(f"{scope[:60]!r} is not a scope", f"give some of {', '.join(SCOPES)}")
-        for pattern in _apart(self.projects):
+                raise Invalid(f"unknown scope {scope[:60]!r}", f"choose from {', '.join(SCOPES)}")
+        for pattern in _split_commas(self.projects):
             fields.check_name("a pattern", pattern)
             if len(pattern) > limits.NAME_CHARS_MAX:
-                raise Invalid(f"a pattern has {len(pattern)} characters", f"at most {limits.NAME_CHARS_MAX} fit a name")
+                raise Invalid(
+                    f"a project pattern is too long: {len(pattern)} characters", f"use at most {limits.NAME_CHARS_MAX}"
+                )
 
 
 @operation(
@@ -119,19 +120,19 @@ class CreateKey(Request[NewApiKey], frozen=True, kw_only=True):
     example={"name": "ci", "scopes": ["read"], "projects": ["billing*"]},
 )
 async def create(ctx: Context, request: CreateKey) -> NewApiKey:
-    """Make an API key and show it, once.
+    """Create an API key and show it once.
 
-    Only its SHA-256 is kept, so nobody can look it up later. It is refused once it expires or is revoked.
+    Only its SHA-256 hash is stored, so it cannot be shown again. It works until it expires or is revoked.
     """
-    key, hashed = new_key(ctx, request)
+    key, hashed = generate_key(ctx, request)
     await ctx.journal.commit_events(lambda tx: Proposal(decide_creation(tx, key, hashed), lambda tx, applied: key))
     await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
-    return await _with_confirmations(ctx, key)
+    return await _add_confirmations(ctx, key)
 
 
 async def create_first_key(ctx: Context) -> str | None:
-    """Make the first API key of the file and return its secret; None if there is a key, or was one."""
-    key, hashed = new_key(ctx, CreateKey(name="first", scopes=["admin"]))
+    """Create the database's first API key and return its secret. Return None if a key has ever existed."""
+    key, hashed = generate_key(ctx, CreateKey(name="first", scopes=["admin"]))
 
     def decide(tx: Tx) -> Proposal[str | None]:
         if _count_keys(tx):
@@ -145,20 +146,20 @@ def _count_keys(tx: Tx) -> int:
     return integer(tx, "SELECT count(*) FROM api_key")
 
 
-async def _with_confirmations(ctx: Context, key: K) -> K:
+async def _add_confirmations(ctx: Context, key: K) -> K:
     return structs.replace(key, confirmed=await ctx.journal.await_members())
 
 
-def new_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
-    """A new key, and the digest that is kept of it."""
+def generate_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
+    """Generate a key and the digest under which it is stored."""
     secret = _PREFIX + secrets.token_urlsafe(32)
-    highest = max(map(SCOPES.index, _apart(request.scopes)), default=0)
+    highest = max(map(SCOPES.index, _split_commas(request.scopes)), default=0)
     now = ctx.now()
     key = NewApiKey(
         id=ctx.new_id(),
         name=request.name,
         scopes=list(SCOPES[: highest + 1]),
-        projects=_apart(request.projects) or None,
+        projects=_split_commas(request.projects) or None,
         agent=request.agent,
         per_minute=request.per_minute,
         created_at=now,
@@ -172,22 +173,24 @@ def new_key(ctx: Context, request: CreateKey) -> tuple[NewApiKey, bytes]:
 
 
 def digest(secret: str) -> bytes:
-    """What is kept of a key: 32 random bytes need neither salt nor a slow hash."""
+    """Hash a key for storage. A secret of 32 random bytes needs neither a salt nor a slow hash."""
     return hashlib.sha256(secret.encode()).digest()
 
 
 def any_valid(tx: Tx) -> bool:
-    """Whether anybody has a key that is valid."""
     return bool(integer(tx, f"SELECT EXISTS (SELECT 1 FROM api_key WHERE {VALID})", (times.now(),)))
 
 
 def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
-    """The command that stores a new key and revokes an expired one of its name. Raises Conflict for a valid one."""
+    """Build the command that stores a new key and revokes any expired key of the same name.
+
+    Raises Conflict if a valid key has that name.
+    """
     if integer(tx, "SELECT count(*) FROM api_key WHERE revoked_at IS NULL") >= KEYS_MAX:
-        raise Conflict(f"there are {KEYS_MAX} keys already", "revoke some that are not needed")
+        raise Conflict(f"the limit of {KEYS_MAX} API keys is reached", "revoke some that are not needed")
     same_name = [old for old in read_records(tx, key.name) if old.name == key.name and old.revoked_at is None]
     if not all(has_expired(old.expires_at, key.created_at) for old in same_name):
-        raise Conflict(f"there is a key {key.name!r} already", "revoke it first, or choose another name")
+        raise Conflict(f"an API key named {key.name!r} already exists", "revoke it first, or choose another name")
     projects = None if key.projects is None else msgspec.json.encode(key.projects).decode()
     grant = (key.scopes[-1], projects, key.agent, key.per_minute)
     record = ApiKeyRecord(key.id, key.name, hashed, *grant, key.created_at, key.created_by, None, key.expires_at)
@@ -195,7 +198,7 @@ def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
 
 
 class ApiKeys(Struct, frozen=True, kw_only=True):
-    """Keys, the newest first."""
+    """API keys, newest first."""
 
     keys: list[ApiKey]
 
@@ -203,7 +206,7 @@ class ApiKeys(Struct, frozen=True, kw_only=True):
 class ListKeys(Request[ApiKeys], frozen=True, kw_only=True):
     """List API keys."""
 
-    revoked: Annotated[bool, Meta(description="Also those that were revoked.")] = False
+    revoked: Annotated[bool, Meta(description="Include revoked keys.")] = False
     consistency: Consistency = "local"
 
 
@@ -217,11 +220,11 @@ class ListKeys(Request[ApiKeys], frozen=True, kw_only=True):
     scope="admin",
 )
 async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
-    """List API keys: what each may do, when it expires, and when it was last used."""
+    """List API keys with their permissions, expiry and last use."""
 
     def read(tx: Tx) -> ApiKeys:
-        which = "1" if request.revoked else "revoked_at IS NULL"
-        rows = tx.execute(f"SELECT {COLUMNS} FROM api_key WHERE {which} ORDER BY id DESC LIMIT {KEYS_MAX}")
+        condition = "1" if request.revoked else "revoked_at IS NULL"
+        rows = tx.execute(f"SELECT {COLUMNS} FROM api_key WHERE {condition} ORDER BY id DESC LIMIT {KEYS_MAX}")
         return ApiKeys(keys=[of_row(row, ctx.now()) for row in rows])
 
     return await ctx.database.read(read)
@@ -230,7 +233,7 @@ async def list_keys(ctx: Context, request: ListKeys) -> ApiKeys:
 class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
     """Revoke an API key."""
 
-    id: Annotated[str, Meta(description="Its id, or its name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
+    id: Annotated[str, Meta(description="The key's id or name.", min_length=1, max_length=limits.NAME_CHARS_MAX)]
 
 
 @operation(
@@ -245,14 +248,17 @@ class RevokeKey(Request[ApiKey], frozen=True, kw_only=True):
     scope="admin",
 )
 async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
-    """Revoke an API key. Every request after this is refused, on all processes that serve the file."""
+    """Revoke an API key.
+
+    Every server that uses this database refuses the key from then on.
+    """
     at = ctx.now()
 
     def decide(tx: Tx) -> Proposal[ApiKey]:
         named = read_records(tx, request.id)
         if not named:
-            raise NotFound(f"there is no key {request.id[:60]!r}", "`cortex key list` shows them")
-        # Files that formed a cluster may each have brought a key of this name: all of them end.
+            raise NotFound(f"unknown API key {request.id[:60]!r}", "`cortex key list` shows them")
+        # Each database that joined a cluster may have brought a key of this name. Revoke them all.
         revoked = tuple(structs.replace(key, revoked_at=at) for key in named if key.revoked_at is None)
         query, shown = f"SELECT {COLUMNS} FROM api_key WHERE id = ?", (revoked or named)[-1].id
         return Proposal(KeysChanged(revoked), lambda tx, applied: of_row(tx.execute(query, (shown,)).fetchone(), at))
@@ -262,18 +268,18 @@ async def revoke(ctx: Context, request: RevokeKey) -> ApiKey:
         key = await ctx.journal.commit_events(decide)
     finally:
         await asyncio.to_thread(disk_reserve.fill_reserve, ctx.database.path)
-    return await _with_confirmations(ctx, key)
+    return await _add_confirmations(ctx, key)
 
 
 COLUMNS = "id, name, scope, projects, agent, per_minute, created_at, created_by, revoked_at, last_used_at, expires_at"
 
 
 def of_row(row: Any, now: str | None = None) -> ApiKey:
-    """A row of COLUMNS as a key, at `now` or else by the wall clock."""
-    found, name, scope, projects, agent, per_minute, *rest = row
+    """Convert a row of COLUMNS to a key. Expiry is judged at `now`, which defaults to the current time."""
+    key_id, name, scope, projects, agent, per_minute, *rest = row
     created_at, created_by, revoked_at, last_used_at, expires_at = rest
     return ApiKey(
-        id=found,
+        id=key_id,
         name=name,
         scopes=[known for known in SCOPES if SCOPES.index(known) <= SCOPES.index(scope)],
         projects=None if projects is None else list(_decode_patterns(projects)),
@@ -288,6 +294,6 @@ def of_row(row: Any, now: str | None = None) -> ApiKey:
     )
 
 
-def _apart(given: list[str]) -> list[str]:
-    """Names that may also have come as one text with commas, as on the command line."""
-    return list(dict.fromkeys(name.strip() for text in given for name in text.split(",") if name.strip()))
+def _split_commas(texts: list[str]) -> list[str]:
+    """Split comma-separated names, as given on the command line, and remove duplicates."""
+    return list(dict.fromkeys(name.strip() for text in texts for name in text.split(",") if name.strip()))

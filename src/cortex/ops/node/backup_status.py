@@ -1,4 +1,4 @@
-"""How the last backup to a folder or bucket went, in a file beside the database that every process can read."""
+"""The outcome of the last backup to a folder or bucket, saved next to the database for all processes to read."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -13,7 +13,7 @@ from cortex.errors import CortexError, Unavailable
 from cortex.settings import Settings
 
 RECORD_BYTES_MAX = 1 << 20
-# Added to two intervals before a scheduled backup counts as overdue: the backup itself takes time.
+# A scheduled backup is overdue after two intervals plus this grace period, since the backup itself takes time.
 OVERDUE_GRACE_SECONDS = 600
 
 _INTERRUPTED = "it was interrupted"
@@ -32,31 +32,30 @@ class BackupStatus(Struct, kw_only=True):
             raise ValueError("succeeded_at is not a time")
 
     def measure_age_seconds(self) -> float | None:
-        """The time since the last success; negative after the clock was set back."""
+        """Return the seconds since the last success. The result is negative if the clock was set back."""
         return (times.micros(times.now()) - times.micros(self.succeeded_at)) / 1e6 if self.succeeded_at else None
 
     def describe(self) -> str:
-        """One line for people."""
+        """Describe the status in one line."""
         success = f"{self.path} at {self.succeeded_at}" if self.succeeded_at else "none yet"
         failure = f"; the last attempt failed: {self.error}" if self.error else ""
         return success + failure + ("; one is running" if self.running else "")
 
 
 class BackupRecord(Struct):
-    """The file's content. `mount_points` has the mount point of each folder that was backed up to."""
+    """The content of the record file. `mount_points` maps each backup folder to its mount point."""
 
     status: BackupStatus = field(default_factory=BackupStatus)
     mount_points: dict[str, str] = {}
 
 
 def locate_record(settings: Settings) -> Path:
-    """The file that holds the record."""
     return Path(f"{settings.db}.backup.json")
 
 
 @contextmanager
 def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
-    """Keep other backups of this database waiting, and save how the block ended."""
+    """Lock out other backups of this database, and record the outcome of the `with` block."""
     path = locate_record(settings)
     try:
         with path.with_suffix(".lock").open("ab") as lock, file_lock.locked(lock.fileno(), "this database's backups"):
@@ -67,7 +66,8 @@ def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
             status.running, status.error = False, _INTERRUPTED
             try:
                 yield record
-                status.error = None if status.error == _INTERRUPTED else status.error  # set if a part is missing
+                # keep an error that the block set
+                status.error = None if status.error == _INTERRUPTED else status.error
                 status.succeeded_at = times.now()
             except CortexError as error:
                 status.error = str(error)
@@ -75,11 +75,11 @@ def record_attempt(settings: Settings) -> Iterator[BackupRecord]:
             finally:
                 files.replace_whole(path, msgspec.json.encode(record))
     except OSError as error:
-        raise Unavailable(f"{error.filename or path}: {error.strerror}", "mend that, then back up again") from None
+        raise Unavailable(f"{error.filename or path}: {error.strerror}", "fix that, then back up again") from None
 
 
 def read_backup_status(settings: Settings) -> BackupStatus | None:
-    """None if no backup to a folder or bucket was ever tried."""
+    """Read the backup status. Return None if no backup to a folder or bucket was ever attempted."""
     path = locate_record(settings)
     if files.stat_or_none(path) is None:
         return None
@@ -90,17 +90,17 @@ def read_backup_status(settings: Settings) -> BackupStatus | None:
 
 
 def advise_on_backups(settings: Settings, status: BackupStatus) -> str:
-    """What to do about a failed or overdue backup; empty if all is well."""
+    """Return advice for a failed or overdue backup, or an empty string if there is no problem."""
     if status.error:
         return f"run `cortex backup` again; if you no longer back up there, delete {locate_record(settings)}"
     interval = settings.backup_every_seconds
     if interval and (status.measure_age_seconds() or 0) > 2 * interval + OVERDUE_GRACE_SECONDS:
-        return "a backup is overdue: start the node, or run `cortex backup`"
+        return "a backup is overdue: start the server, or run `cortex backup`"
     return ""
 
 
 def _read_idle_record(path: Path) -> BackupRecord:
-    """The record while the caller has the lock: a backup that it shows as running was killed."""
+    """Read the record while holding the lock. A backup that is still marked as running must have been killed."""
     record = _read_record(path)
     if record.status.running:
         record.status.running, record.status.error = False, _INTERRUPTED

@@ -1,4 +1,4 @@
-"""Operations on the file itself: init, status, doctor, backup, rebuilding the index."""
+"""Operations on the database as a whole: init, status, backup and reindex."""
 
 import asyncio
 from functools import partial
@@ -39,7 +39,7 @@ from cortex.votes.log import Log
 
 
 class Initialized(Struct, frozen=True, kw_only=True):
-    """Where the file and its keys are, and what a verifier needs to trust the logs of facts and of votes."""
+    """The paths of the database and its keys, and the public keys needed to verify the ledger and the votes log."""
 
     path: str
     key_path: str
@@ -47,18 +47,22 @@ class Initialized(Struct, frozen=True, kw_only=True):
     vkey: str
     votes_origin: str
     votes_vkey: str
-    admin_key_path: Annotated[str, Meta(description="The key that gives trust and resolves; keep a copy of it safe.")]
-    trust: Annotated[list[str], Meta(description="The lines for a verifier's trust file; hand them over apart.")]
-    admin_key: Annotated[Literal["plain", "locked", "absent"], Meta(description="How it is on this machine.")]
+    admin_key_path: Annotated[str, Meta(description="The key that sets trust and resolves disputes. Back it up.")]
+    trust: Annotated[
+        list[str], Meta(description="Lines for a verifier's trust file. Send them separately from exports.")
+    ]
+    admin_key: Annotated[
+        Literal["plain", "locked", "absent"], Meta(description="The admin key's state on this machine.")
+    ]
     project: str
     api_key: Annotated[
         str | None,
-        Meta(description="A key with every scope, for `cortex serve`: shown once. Null where there are keys."),
+        Meta(description="An admin API key for `cortex serve`, shown once. Null if API keys already exist."),
     ]
 
 
 class InitNode(Request[Initialized], frozen=True, kw_only=True):
-    """Create the file and its keys."""
+    """Create the database and its keys."""
 
 
 @operation(
@@ -72,11 +76,11 @@ class InitNode(Request[Initialized], frozen=True, kw_only=True):
     secret=True,
 )
 async def init(ctx: Context, request: InitNode) -> Initialized:
-    """Create the file, its ledgers and their keys; where they are there, nothing changes.
+    """Create the database and its keys (safe to run again).
 
-    Where the key is missing a new one is made, and the ledger goes on with it under a new origin.
+    If the signing key is missing, a new one is created, and the ledger continues under a new origin (log name).
     """
-    # Imported here, so that `status` does not wait for them.
+    # Imported late to keep `status` fast.
     from cortex.ops.agents import signing
     from cortex.ops.node import api_keys
     from cortex.votes import export
@@ -97,21 +101,24 @@ async def init(ctx: Context, request: InitNode) -> Initialized:
         votes_origin=votes.origin,
         votes_vkey=votes.vkey,
         admin_key_path=str(admin.path),
-        trust=[*(f"log {vkey}" for vkey in await ctx.database.read(partial(_vkeys, key=ctx.node_key))), *trust],
+        trust=[
+            *(f"log {vkey}" for vkey in await ctx.database.read(partial(_list_verifier_keys, key=ctx.node_key))),
+            *trust,
+        ],
         admin_key=admin.state,
         project=ctx.caller.project,
         api_key=await api_keys.create_first_key(ctx),
     )
 
 
-def _vkeys(tx: Tx, key: NodeKey) -> list[str]:
-    """The keys of the transactions logs that this machine signs, the active one first: each restore begins one."""
+def _list_verifier_keys(tx: Tx, key: NodeKey) -> list[str]:
+    """List the verifier keys of the ledger's logs that this machine signs, active first. Each restore adds a log."""
     rows: Any = tx.execute("SELECT origin, vkey FROM ledger_log ORDER BY active DESC, id DESC")
     return [vkey for origin, vkey in rows if vkey == key.vkey(origin)]
 
 
 class VotesFigures(Struct, frozen=True, kw_only=True):
-    """Figures of the votes log. `closed` is why it takes no votes now, where it takes none."""
+    """Statistics of the votes log. If it currently accepts no votes, `closed` gives the reason."""
 
     origin: str
     entries: int
@@ -123,10 +130,11 @@ class VotesFigures(Struct, frozen=True, kw_only=True):
 
 
 class Status(Struct, frozen=True, kw_only=True):
-    """Figures of the file. Sizes in bytes; `facts` counts those that are believed, `origins` the logs of the ledger.
+    """Statistics of the database. Sizes are in bytes.
 
-    `embedder` made the `vectors`; `pending` facts have none yet. `trouble` is what last kept this process from it.
-    `votes_log` is null before the first vote, `verified` the last verification of each log. `suggestion` names a
+    `facts` counts unretracted facts, and `origins` the logs in the ledger. `embedder` is the model that computed the
+    `vectors`, and `pending` counts the facts that have none yet. `trouble` is this process's last embedding error.
+    `votes_log` is null before the first vote. `verified` has the last verification of each log. `suggestion` names a
     model that suits the facts better.
     """
 
@@ -157,16 +165,16 @@ class Status(Struct, frozen=True, kw_only=True):
     hub: HubStatus | None = None
     workspaces: list[code_files.WorkspaceFigures] = []
     backup: BackupStatus | None = None
-    private_path: Annotated[str | None, Meta(description="The private file; only its owner is told.")] = None
+    private_path: Annotated[str | None, Meta(description="The private database; shown only to its owner.")] = None
     private_facts: int | None = None
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
-    review_waiting: Annotated[int, Meta(description="Items of the current project that wait for review.")] = 0
-    resident_pid: Annotated[int | None, Meta(description="The id of the resident process; command line only.")] = None
+    review_waiting: Annotated[int, Meta(description="Items awaiting review in the current project.")] = 0
+    resident_pid: Annotated[int | None, Meta(description="The id of the resident process (command line only).")] = None
 
 
 class ReadStatus(Request[Status], frozen=True, kw_only=True):
-    """Read the file's figures."""
+    """Get the database's statistics."""
 
 
 @operation(
@@ -175,16 +183,16 @@ class ReadStatus(Request[Status], frozen=True, kw_only=True):
     order="local",
     method="status",
     cli=(Cli("status"),),
-    mcp=Tool("all", title="Status of the memory"),
+    mcp=Tool("all", title="Show the memory's status"),
     http=("GET /v1/status",),
 )
 async def status(ctx: Context, request: ReadStatus) -> Status:
     """Show the clients, the facts and the last activity.
 
-    Then the sizes of the file and the state of the ledger.
+    Also shows the size of the database and the state of the ledger.
     """
     figures = await read_figures(ctx)
-    # A damaged time is for `doctor` and `ledger verify` to report, and must not break this command.
+    # A damaged timestamp must not break this command. `doctor` and `ledger verify` report it.
     waiting = await count_waiting(ctx) if times.is_stored(figures.last_entry_at or "") else 0
     return structs.replace(figures, review_waiting=waiting)
 
@@ -198,8 +206,8 @@ async def read_figures(ctx: Context) -> Status:
             version=__version__,
             sqlite=apsw.sqlite_lib_version(),
             path=str(ctx.database.path),
-            bytes=_bytes(ctx.database.path),
-            log_bytes=_bytes(Path(f"{ctx.database.path}-wal")),
+            bytes=_measure_file(ctx.database.path),
+            log_bytes=_measure_file(Path(f"{ctx.database.path}-wal")),
             schema=migrate.version(tx),
             project=ctx.caller.project,
             **structs.asdict(counts.count(tx)),
@@ -209,7 +217,7 @@ async def read_figures(ctx: Context) -> Status:
             vectors=integer(tx, "SELECT count(*) FROM vector"),
             pending=ctx.semantic_index.waiting(tx),
             trouble=ctx.semantic_index.trouble,
-            votes_log=_votes_log(tx, ctx),
+            votes_log=_read_votes_figures(tx, ctx),
             verified=run_history.last_runs(tx),
             hub=read_device_status(tx, ctx),
             suggestion=model_advice.suggest_multilingual(tx, ctx),
@@ -220,17 +228,17 @@ async def read_figures(ctx: Context) -> Status:
 
     figures = await ctx.database.read(read)
     clients = [] if ctx.settings.is_private_file else await asyncio.to_thread(list_clients, ctx.settings)
-    # The ledger's first entry is no activity: it only begins the log.
+    # The ledger's first entry only starts the log, so it does not count as activity.
     changed_at = figures.last_entry_at if figures.revisions or figures.forgotten else None
     last = max(filter(None, [changed_at, *(client.last_used_at for client in clients)]), default=None)
     return structs.replace(figures, clients=clients, last_activity_at=last)
 
 
-def _votes_log(tx: Tx, ctx: Context) -> VotesFigures | None:
+def _read_votes_figures(tx: Tx, ctx: Context) -> VotesFigures | None:
     log = logs.state(tx)
     if log is None:
         return None
-    closed = _closed(tx, ctx, log)
+    closed = _explain_votes_closed(tx, ctx, log)
     return VotesFigures(
         origin=log.origin,
         entries=log.size,
@@ -242,15 +250,15 @@ def _votes_log(tx: Tx, ctx: Context) -> VotesFigures | None:
     )
 
 
-def _closed(tx: Tx, ctx: Context, log: Log) -> str | None:
-    """Why the votes log takes no votes; None where it takes them."""
+def _explain_votes_closed(tx: Tx, ctx: Context, log: Log) -> str | None:
+    """Return the reason why the votes log accepts no votes, or None if it accepts them."""
     if votes_signing.checkpoint_state(tx).restored:
-        return "the file was put back from a backup, which `cortex vote-ledger init` says in the log"
-    # Asked for only where it is: a read makes no key.
+        return "the database was restored from a backup: run `cortex vote-ledger init` to record that"
+    # Check that the key exists first, because a read must not create one.
     if not ctx.node_key.exists() or ctx.node_key.vkey(log.origin) != log.vkey:
-        return f"{ctx.node_key.path} is not the key that signs it: `cortex doctor` says more"
+        return f"{ctx.node_key.path} is not its signing key: run `cortex doctor` for details"
     if not times.is_stored(log.ts):
-        return "the time of its last event is none: `cortex vote-ledger verify` says more"
+        return "its last event has an invalid time: run `cortex vote-ledger verify` for details"
     try:
         policies.check_jump(log, ctx.now())
     except ClockAhead as error:
@@ -258,29 +266,29 @@ def _closed(tx: Tx, ctx: Context, log: Log) -> str | None:
     return None
 
 
-def _bytes(path: Path) -> int:
+def _measure_file(path: Path) -> int:
     at = stat_or_none(path)
     return 0 if at is None else at.st_size
 
 
 class BackedUp(Struct, frozen=True, kw_only=True):
-    """A copy that was checked after it was written. The signing key is not in it."""
+    """A backup that was verified after writing. It does not contain the signing key."""
 
     path: str
     bytes: int
-    workspace_errors: Annotated[list[str], Meta(description="Why workspaces were left out.")] = []
-    private_error: Annotated[str | None, Meta(description="Why the private file was left out.")] = None
+    workspace_errors: Annotated[list[str], Meta(description="Errors of the workspaces that were left out.")] = []
+    private_error: Annotated[str | None, Meta(description="The reason if the private database was left out.")] = None
 
     @property
     def exit_code(self) -> int:
-        """1 when a workspace or the private file was left out."""
+        """1 if a workspace or the private database was left out."""
         return 1 if self.workspace_errors or self.private_error else 0
 
 
 class Backup(Request[BackedUp], frozen=True, kw_only=True):
-    """Copy the file."""
+    """Back up the database."""
 
-    target: Annotated[fields.NewPath, Meta(description="File to make; must not exist yet.")]
+    target: Annotated[fields.NewPath, Meta(description="The file to create. It must not exist yet.")]
 
 
 @operation(
@@ -294,35 +302,38 @@ class Backup(Request[BackedUp], frozen=True, kw_only=True):
     heavy=True,
 )
 async def make_backup(ctx: Context, request: Backup) -> BackedUp:
-    """Copy the file while it is in use, and check the copy. The signing key is not part of it."""
-    return await ctx.database.read(lambda tx: _copy(tx, Path(request.target), ctx))
+    """Back up the database and verify the copy.
+
+    The database can stay in use. The backup does not contain the signing key.
+    """
+    return await ctx.database.read(lambda tx: _write_backup(tx, Path(request.target), ctx))
 
 
-def _copy(tx: Tx, target: Path, ctx: Context) -> BackedUp:
+def _write_backup(tx: Tx, target: Path, ctx: Context) -> BackedUp:
     errors: list[str] = []
     private_error = None
 
-    def extend(copy: Tx) -> None:
+    def add_attachments(copy: Tx) -> None:
         nonlocal private_error
         code_files.add_work_files(ctx.settings, errors, copy)
-        if ctx.caller.grant.key is None:  # an API key never gets the private file
+        if ctx.caller.grant.key is None:  # An API key never gets the private database.
             private_error = pack_private_file(ctx.settings.private_db, copy, ctx.settings.busy_timeout_ms)
 
-    backup.copy_to(tx, target, extend)
+    backup.copy_to(tx, target, add_attachments)
     return BackedUp(
-        path=str(target.absolute()), bytes=_bytes(target), workspace_errors=errors, private_error=private_error
+        path=str(target.absolute()), bytes=_measure_file(target), workspace_errors=errors, private_error=private_error
     )
 
 
 class Reindexed(Struct, frozen=True, kw_only=True):
-    """How many revisions the indexes were made from, and how many facts are to be embedded."""
+    """The number of revisions that were indexed, and the number of facts waiting to be embedded."""
 
     revisions: int
     pending: int
 
 
 class Reindex(Request[Reindexed], frozen=True, kw_only=True):
-    """Make the indexes anew."""
+    """Rebuild the search indexes."""
 
 
 @operation(
@@ -338,9 +349,9 @@ class Reindex(Request[Reindexed], frozen=True, kw_only=True):
     slow=True,
 )
 async def reindex(ctx: Context, request: Reindex) -> Reindexed:
-    """Make everything that is derived from the facts anew: the text index, windows, segments of vectors, the graph.
+    """Rebuild the search indexes and the entity graph.
 
-    Vectors themselves stay: `cortex embed --anew` makes them anew.
+    Existing embeddings are reused. To recompute them, run `cortex embed --anew`.
     """
     revisions = await ctx.database.write(derived_data.rebuild)
     await asyncio.to_thread(ctx.semantic_index.drop_sidecars)

@@ -10,21 +10,21 @@ from cortex.memory.runtime.resource_guard import disk_is_full
 RESERVE_BYTES = 1 << 20
 
 
-def _path_of(database: Path) -> Path:
+def _locate_reserve(database: Path) -> Path:
     return database.with_name(f"{database.name}.reserve")
 
 
 def fill_reserve(database: Path) -> None:
-    """Set the space aside, or as much of it as is free."""
-    with suppress(OSError):  # the reserve is a precaution: without it everything else still works
+    """Reserve the space, or as much of it as is free."""
+    with suppress(OSError):  # The reserve is only a precaution.
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | getattr(os, "O_NOFOLLOW", 0)
-        with os.fdopen(os.open(_path_of(database), flags, 0o600), "ab", buffering=0) as file:
-            # Random bytes, since some file systems compress zeros away.
+        with os.fdopen(os.open(_locate_reserve(database), flags, 0o600), "ab", buffering=0) as file:
+            # Use random bytes, because some file systems compress zeros.
             file.write(os.urandom(max(0, RESERVE_BYTES - os.fstat(file.fileno()).st_size)))
 
 
 def release_reserve(database: Path) -> None:
     """Free the space if the disk is nearly full."""
     if disk_is_full(database.parent):
-        with suppress(OSError):  # the write that follows reports a disk that is still full
-            _path_of(database).unlink()
+        with suppress(OSError):  # The next write reports a disk that is still full.
+            _locate_reserve(database).unlink()

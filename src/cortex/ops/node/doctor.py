@@ -1,4 +1,4 @@
-"""The operation that says what is wrong here, and how to mend it."""
+"""The `doctor` operation, which diagnoses problems and suggests fixes."""
 
 import asyncio
 import shutil
@@ -47,7 +47,7 @@ _LOG_BYTES_MAX = 256 << 20
 
 
 class Check(Struct, frozen=True, kw_only=True):
-    """One check of the doctor: what was found, and what to do where it is not in order."""
+    """The result of one check. `found` describes the state, and `hint` says how to fix a problem."""
 
     name: str
     ok: bool
@@ -56,22 +56,23 @@ class Check(Struct, frozen=True, kw_only=True):
 
 
 class Diagnosis(Struct, frozen=True, kw_only=True):
-    """All checks; `ok` when each is."""
+    """The results of all checks. `ok` is true if every check passed."""
 
     ok: bool
     checks: list[Check]
 
     @property
     def exit_code(self) -> int:
-        """1 when something is not in order."""
+        """1 if any check failed."""
         return 0 if self.ok else 1
 
 
 class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
-    """Look what is wrong here."""
+    """Check for problems."""
 
 
-# A read: what is remembered stays as it is. Scrubbing ends what `forget` began, where the file may be written.
+# This counts as a read because it changes no facts. It only finishes the scrubbing that `forget` began, if the database
+# is writable.
 @operation(
     "node.doctor",
     effect="read",
@@ -83,24 +84,25 @@ class Diagnose(Request[Diagnosis], frozen=True, kw_only=True):
     slow=True,
 )
 async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
-    """Say what is wrong here, and how to mend it.
+    """Check for problems and suggest how to fix them.
 
-    Looks at the file, its index and key, the disk and the clock; finishes scrubbing what was forgotten.
+    Checks the database, its indexes and keys, the disk and the clock. Also removes any remaining traces of forgotten
+    facts.
     """
     versions = f"Cortex {__version__}, Python {sys.version.split()[0]}, SQLite {apsw.sqlite_lib_version()}"
-    checks = [_good("version", versions)]
+    checks = [_report_ok("version", versions)]
     optional = {"code memory": _check_code} if code_files.count_workspaces(ctx.settings) else {}
     for name, check in (_CHECKS | optional).items():
         try:
             checks.append(await check(ctx, name))
         except CortexError as error:
-            checks.append(_bad(name, error.message, error.hint))
-    with suppress(CortexError):  # the check of the structure has reported a file that cannot be read
+            checks.append(_report_problem(name, error.message, error.hint))
+    with suppress(CortexError):  # The structure check has already reported an unreadable database.
         if expiry := await ctx.database.read(lambda tx: diagnose_expiry(tx, ctx.now())):
             checks.append(Check(name="API keys", ok=not expiry[1], found=expiry[0], hint=expiry[1]))
     if stat_or_none(ctx.settings.hub_file) is not None:
-        found, hint = await diagnose_hub(ctx)
-        checks.append(Check(name="hub", ok=not hint, found=found, hint=hint))
+        finding, hint = await diagnose_hub(ctx)
+        checks.append(Check(name="hub", ok=not hint, found=finding, hint=hint))
     if devices := await ctx.database.read(lambda tx: diagnose_devices(tx, ctx.now())):
         checks.append(Check(name="devices", ok=not devices[1], found=devices[0], hint=devices[1]))
     if (backup := read_backup_status(ctx.settings)) is not None:
@@ -109,68 +111,72 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
     return Diagnosis(ok=all(check.ok for check in checks), checks=checks)
 
 
-def _good(name: str, told: str) -> Check:
-    return Check(name=name, ok=True, found=told, hint="")
+def _report_ok(name: str, finding: str) -> Check:
+    return Check(name=name, ok=True, found=finding, hint="")
 
 
-def _bad(name: str, told: str, hint: str) -> Check:
-    return Check(name=name, ok=False, found=told, hint=hint)
+def _report_problem(name: str, finding: str, hint: str) -> Check:
+    return Check(name=name, ok=False, found=finding, hint=hint)
 
 
 async def _check_file_mode(ctx: Context, name: str) -> Check:
-    return _mode(name, ctx.database.path)
+    return _check_mode(name, ctx.database.path)
 
 
 async def _check_key_mode(ctx: Context, name: str) -> Check:
-    return _mode(name, ctx.node_key.path)
+    return _check_mode(name, ctx.node_key.path)
 
 
-def _mode(name: str, path: Path) -> Check:
+def _check_mode(name: str, path: Path) -> Check:
     at = stat_or_none(path)
     if at is None:
-        return _good(name, f"{path} is not there")
+        return _report_ok(name, f"{path} does not exist")
     mode = stat.S_IMODE(at.st_mode)
-    told = f"{path} has mode {mode:04o}"
+    finding = f"{path} has mode {mode:04o}"
     open_to_others = sys.platform != "win32" and mode & 0o077 != 0
-    return _bad(name, told, f"chmod 600 {path}") if open_to_others else _good(name, told)
+    return _report_problem(name, finding, f"chmod 600 {path}") if open_to_others else _report_ok(name, finding)
 
 
 async def _check_space(ctx: Context, name: str) -> Check:
     free = shutil.disk_usage(ctx.database.path.parent).free
-    told = f"{free >> 20} MiB are free"
-    return _good(name, told) if free >= _SPACE_BYTES_MIN else _bad(name, told, "free some space")
+    finding = f"{free >> 20} MiB are free"
+    return _report_ok(name, finding) if free >= _SPACE_BYTES_MIN else _report_problem(name, finding, "free some space")
 
 
 async def _check_log(ctx: Context, name: str) -> Check:
-    waiting = _log_bytes(Path(f"{ctx.database.path}-wal"))
-    told = f"{waiting >> 20} MiB"
-    if waiting <= _LOG_BYTES_MAX:
-        return _good(name, told)
-    return _bad(name, told, "a process reads without end: find what keeps the file open, and end it")
+    size = _measure_log(Path(f"{ctx.database.path}-wal"))
+    finding = f"{size >> 20} MiB"
+    if size <= _LOG_BYTES_MAX:
+        return _report_ok(name, finding)
+    return _report_problem(
+        name,
+        finding,
+        "a long-running reader keeps the log growing: find the process that has the database open, and stop it",
+    )
 
 
-def _log_bytes(path: Path) -> int:
+def _measure_log(path: Path) -> int:
     at = stat_or_none(path)
     return 0 if at is None else at.st_size
 
 
 async def _check_structure(ctx: Context, name: str) -> Check:
     await asyncio.to_thread(ctx.database.check_structure)
-    return _good(name, "every page is sound")
+    return _report_ok(name, "every page is intact")
 
 
 async def _check_index(ctx: Context, name: str) -> Check:
     if not ctx.database.writable:
-        return _good(name, "not checked: read-only")  # FTS5 takes the question as an INSERT
+        return _report_ok(name, "not checked: read-only")  # FTS5 runs its check as an INSERT.
     try:
         await ctx.database.write(full_text.check)
     except Corrupt as error:
-        return _bad(name, error.message, "cortex reindex")
-    return _good(name, "it holds what the facts say")
+        return _report_problem(name, error.message, "cortex reindex")
+    return _report_ok(name, "it matches the facts")
 
 
 async def _check_vectors(ctx: Context, name: str) -> Check:
-    """Whether everything is embedded, by the embedder in use, and the segments are what was written."""
+    """Check that all facts are embedded by the configured embedder, and that the vector segments are intact."""
 
     def read(tx: Tx) -> tuple[int, str | None, int, int]:
         wrong = len(vector_store.damaged_rows(tx)) + backlog.count_missed(tx)
@@ -183,47 +189,53 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
 
     pending, other, damaged, wrong = await ctx.database.read(read)
     if other is not None:
-        return _bad(name, f"made by {other}, which is not the embedder in use", "`cortex embed` makes them anew")
+        return _report_problem(
+            name, f"computed by {other}, which is not the configured embedder", "run `cortex embed` to recompute them"
+        )
     if damaged:
-        told = f"{damaged} segments are not what was written: their vectors are read one by one"
-        return _bad(name, told, "`cortex embed` packs them anew")
+        finding = f"{damaged} segments are damaged, so their vectors are read one by one"
+        return _report_problem(name, finding, "run `cortex embed` to rebuild them")
     if wrong:
-        told = f"{wrong} vectors are missing, or not what was written"
-        return _bad(name, told, "`cortex reindex`, then `cortex embed`")
+        finding = f"{wrong} vectors are missing or damaged"
+        return _report_problem(name, finding, "`cortex reindex`, then `cortex embed`")
     if ctx.semantic_index.embedder.unwanted:
-        return _good(name, "no embedder is wanted: search goes by words alone")
-    why = ctx.semantic_index.embedder.unavailable_reason()
-    if why is not None:
-        return _good(name, f"search goes by words alone: {why}")
+        return _report_ok(name, "the embedder is turned off: only full-text search is used")
+    reason = ctx.semantic_index.embedder.unavailable_reason()
+    if reason is not None:
+        return _report_ok(name, f"only full-text search is used: {reason}")
     if ctx.semantic_index.trouble is not None:
-        return _bad(name, ctx.semantic_index.trouble, "see docs/model.md")
-    told = (
-        f"to be embedded: {counted(pending, 'fact')}; `cortex embed`, or the next search, does it"
-        if pending
-        else "complete"
+        return _report_problem(name, ctx.semantic_index.trouble, "see docs/model.md")
+    finding = (
+        f"{counted(pending, 'fact')} to embed; `cortex embed` or the next search does that" if pending else "complete"
     )
-    return _good(name, told)
+    return _report_ok(name, finding)
 
 
 async def _check_languages(ctx: Context, name: str) -> Check:
-    """Advice, never a fault: words find facts in other languages without the multilingual model."""
+    """Suggest the multilingual model. This never fails, because full-text search works in any language."""
     advice = await ctx.database.read(lambda tx: model_advice.suggest_multilingual(tx, ctx))
-    return _good(name, advice or "no other model to suggest")
+    return _report_ok(name, advice or "no other model to suggest")
 
 
 async def _check_sidecars(ctx: Context, name: str) -> Check:
-    least = ctx.settings.vectors_sidecar_from
-    ok, told = await ctx.database.read(lambda tx: hnsw.describe_problems(tx, ctx.database.path, least))
-    return _good(name, told) if ok else _bad(name, f"{told}: it is not used", "`cortex embed` makes it anew")
+    min_vectors = ctx.settings.vectors_sidecar_from
+    ok, finding = await ctx.database.read(lambda tx: hnsw.describe_problems(tx, ctx.database.path, min_vectors))
+    return (
+        _report_ok(name, finding)
+        if ok
+        else _report_problem(name, f"{finding}: it is not used", "run `cortex embed` to rebuild it")
+    )
 
 
 async def _check_clock(ctx: Context, name: str) -> Check:
     head = await ctx.database.read(chain.active_log)
     now = ctx.now()
     if head is None or head.ts <= now:
-        return _good(name, f"{now}")
+        return _report_ok(name, f"{now}")
     if not times.is_stored(head.ts):
-        return _bad(name, "the time of the last entry is none", "`cortex ledger verify` says more")
+        return _report_problem(
+            name, "the last ledger entry has an invalid time", "run `cortex ledger verify` for details"
+        )
     ahead = times.parse(head.ts) - times.parse(now)
     return Check(
         name=name,
@@ -236,14 +248,14 @@ async def _check_clock(ctx: Context, name: str) -> Check:
 async def _check_key(ctx: Context, name: str) -> Check:
     head = await ctx.database.read(chain.active_log)
     if head is None:
-        return _good(name, "made with the first change")
+        return _report_ok(name, "will be created with the first change")
     if not ctx.node_key.exists():
-        hint = "put it back; otherwise the next change makes a new key and a new origin"
-        return _bad(name, f"{ctx.node_key.path} is not there", hint)
+        hint = "restore it; otherwise the next change creates a new key and starts a new log"
+        return _report_problem(name, f"{ctx.node_key.path} is missing", hint)
     if ctx.node_key.vkey(head.origin) == head.vkey:
-        return _good(name, "it is the log's")
-    hint = "put the right one back; otherwise the next change begins a new origin"
-    return _bad(name, f"{ctx.node_key.path} is the key of another log", hint)
+        return _report_ok(name, "it matches the ledger")
+    hint = "restore the right key; otherwise the next change starts a new log"
+    return _report_problem(name, f"{ctx.node_key.path} is the key of another log", hint)
 
 
 async def _check_origins(ctx: Context, name: str) -> Check:
@@ -251,66 +263,80 @@ async def _check_origins(ctx: Context, name: str) -> Check:
     if logs and logs[0].seen is not None:
         return await _check_merged_origins(ctx, name, len(logs))
     if len(logs) < 2:
-        return _good(name, "the ledger has one origin" if logs else "the ledger is empty")
+        return _report_ok(name, "the ledger has one origin" if logs else "the ledger is empty")
     keys = [parse_vkey(log.vkey).public for log in logs]
     lost = sum(before != after for before, after in pairwise(keys))
-    why = [f"{_times(lost)} since the key before was not here"] if lost else []
-    why += [f"{_times(len(logs) - 1 - lost)} with the same key, as after a restore"] if lost < len(logs) - 1 else []
-    return _good(name, f"the ledger has {len(logs)} origins: it was continued under a new one {', '.join(why)}")
+    reasons = [f"{_format_times(lost)} because the previous signing key was missing"] if lost else []
+    reasons += (
+        [f"{_format_times(len(logs) - 1 - lost)} with the same key, as after a restore"] if lost < len(logs) - 1 else []
+    )
+    return _report_ok(name, f"the ledger has {len(logs)} origins: a new log was started {', '.join(reasons)}")
 
 
 async def _check_merged_origins(ctx: Context, name: str, count: int) -> Check:
     if forks := await ctx.database.read(heads.list_forks):
-        found = f"SPLIT_VIEW: {forks[0].node} holds another history of {forks[0].origin}"
-        return _bad(name, found, "run `cortex cluster rejoin` on the file that was copied")
+        finding = f"SPLIT_VIEW: {forks[0].node} has a different history of {forks[0].origin}"
+        return _report_problem(name, finding, "run `cortex cluster rejoin` on the database that was copied")
     if ahead := await ctx.database.read(lambda tx: heads.find_clocks_ahead(tx, ctx.now())):
         origin, ts = ahead.popitem()
         hint = "set that node's clock, then run `cortex doctor --repair-clock` there"
-        return _bad(name, f"{origin} has entries dated {ts}, far ahead of this machine's clock", hint)
-    return _good(name, f"origins of this node and its peers: {count}, none forked")
+        return _report_problem(name, f"{origin} has entries dated {ts}, far ahead of this machine's clock", hint)
+    return _report_ok(name, f"origins of this node and its peers: {count}, none forked")
 
 
 async def _check_votes(ctx: Context, name: str) -> Check:
-    """Whether the votes log can go on here: by the right key, told of a restore, not pinned by a clock."""
+    """Check that the votes log can accept events: its key is present, any restore is recorded, and its time is sane."""
 
     def read(tx: Tx) -> tuple[Log | None, CheckpointState]:
         return logs.state(tx), checkpoint_signing.checkpoint_state(tx)
 
     log, last = await ctx.database.read(read)
     if log is None:
-        return _good(name, "begun with the first vote")
-    hint = "`cortex vote-ledger init` lets it go on, by the admin key"
+        return _report_ok(name, "the votes log will start with the first vote")
+    hint = "run `cortex vote-ledger init` with the admin key to resume voting"
     if last.restored:
-        return _bad(name, "the file was put back from a backup or left a cluster; the log does not say so yet", hint)
+        return _report_problem(
+            name, "the database was restored or has left a cluster, and the votes log has not recorded that", hint
+        )
     if not ctx.node_key.exists() or ctx.node_key.vkey(log.origin) != log.vkey:
-        return _bad(name, f"{ctx.node_key.path} is not the key that signs it", f"put the right key back, or {hint}")
+        return _report_problem(
+            name, f"{ctx.node_key.path} is not the signing key of the votes log", f"restore the right key, or {hint}"
+        )
     if not times.is_stored(log.ts):
-        return _bad(name, "the time of its last event is none", "`cortex vote-ledger verify` says more")
+        return _report_problem(
+            name, "the last event has an invalid time", "run `cortex vote-ledger verify` for details"
+        )
     now = ctx.now()
     ahead = times.micros(log.ts) - times.micros(now)
     if ahead > limits.CLOCK_STEP_SECONDS * 1_000_000:
-        told = f"its last event is of {log.ts}, and this machine's clock says {now}"
-        return _bad(name, told, "set the clock; until then new events bear the time of that one")
+        finding = f"the last event is dated {log.ts}, but this machine's clock shows {now}"
+        return _report_problem(name, finding, "correct the clock; until then, new events get the time of the last one")
     if -ahead > limits.CLOCK_JUMP_DAYS * times.DAY_MICROS:
-        told = f"its last event is of {log.ts}, more than {limits.CLOCK_JUMP_DAYS} days ago"
-        return _bad(name, told, "`cortex vote-ledger confirm-clock` says by the admin key that time really passed")
-    return _good(name, f"{counted(log.size, 'entry', 'entries')}, {counted(log.votes, 'vote')}")
+        finding = f"the last event is dated {log.ts}, more than {limits.CLOCK_JUMP_DAYS} days ago"
+        return _report_problem(
+            name, finding, "if the clock is right, run `cortex vote-ledger confirm-clock` with the admin key"
+        )
+    return _report_ok(name, f"{counted(log.size, 'entry', 'entries')}, {counted(log.votes, 'vote')}")
 
 
 async def _check_verified(ctx: Context, name: str) -> Check:
-    """What the last verification of a log found, that is written down."""
+    """Report the recorded result of a log's last verification."""
     log, command = _VERIFIED[name]
     last = next((run for run in await ctx.database.read(run_history.last_runs) if run.log == log), None)
     if last is None:
-        return _good(name, f"never: {command} does it")
+        return _report_ok(name, f"never; run {command}")
     if last.damaged is not None:
-        return _bad(name, f"what is written down of the last time is damaged: {last.damaged}", f"{command} again")
+        return _report_problem(
+            name, f"the record of the last verification is damaged: {last.damaged}", f"run {command} again"
+        )
     if not last.ok:
-        return _bad(name, f"at {last.at} this was found: {', '.join(last.codes)}", f"{command} says more")
+        return _report_problem(
+            name, f"the verification at {last.at} found: {', '.join(last.codes)}", f"run {command} for details"
+        )
     if last.unchecked:
-        told = f"at {last.at} not everything could be read: {'; '.join(last.unchecked)}"
-        return _bad(name, told, f"make that readable, then {command} again")
-    return _good(name, f"at {last.at}, valid{', only what was new' if last.incremental else ''}")
+        finding = f"the verification at {last.at} could not read everything: {'; '.join(last.unchecked)}"
+        return _report_problem(name, finding, f"make that readable, then run {command} again")
+    return _report_ok(name, f"at {last.at}, valid{', new entries only' if last.incremental else ''}")
 
 
 _VERIFIED = {
@@ -322,57 +348,66 @@ _VERIFIED = {
 async def _check_admin(ctx: Context, name: str) -> Check:
     log = await ctx.database.read(logs.state)
     if log is None:
-        return _good(name, "made with the votes log")
+        return _report_ok(name, "will be created with the votes log")
     file = signing.admin_file(ctx.settings, log.origin)
     state = file.state
     if state == "absent":
-        # No fault: it may lie on another machine on purpose.
-        return _good(name, f"not on this machine ({file.path}): nobody gives trust or resolves here")
-    mode = _mode(name, file.path)
+        # This is not a fault, because the key may be stored on another machine on purpose.
+        return _report_ok(name, f"not on this machine ({file.path}), so you cannot set trust or resolve disputes here")
+    mode = _check_mode(name, file.path)
     if not mode.ok or state == "locked":
-        return mode if not mode.ok else _good(name, f"{file.path} is locked by a passphrase")
+        return mode if not mode.ok else _report_ok(name, f"{file.path} is locked by a passphrase")
     if signer(file.open(), "agent").public != log.admin.hex():
-        kept = file.old_key(log.admin)
-        hint = "put the one in force there" if kept is None else f"it is kept as {kept[0]}, and used when it is needed"
-        return _bad(name, f"{file.path} is not the log's admin key", hint)
-    return _good(name, f"{file.path} is the log's, without a passphrase; keep a copy of it safe")
+        old_key = file.old_key(log.admin)
+        hint = (
+            "put the current admin key there"
+            if old_key is None
+            else f"the right key is saved as {old_key[0]}, and is used when needed"
+        )
+        return _report_problem(name, f"{file.path} is not the log's admin key", hint)
+    return _report_ok(name, f"{file.path} matches the votes log and has no passphrase; keep a backup of it")
 
 
-def _times(count: int) -> str:
+def _format_times(count: int) -> str:
     return "once" if count == 1 else f"{count} times"
 
 
 async def _check_scrubbed(ctx: Context, name: str) -> Check:
     waiting = await ctx.database.read(erasure.unscrubbed)
     if not waiting:
-        return _good(name, "nothing forgotten is left in the raw files")
+        return _report_ok(name, "no traces of forgotten facts remain in the raw files")
     if not ctx.database.writable:
-        told = f"perhaps still in the raw files, which are read-only: {len(waiting)} forgotten"
-        return _bad(name, told, "run `cortex doctor` as somebody who may write them")
+        finding = f"{counted(len(waiting), 'forgotten fact')} may remain in the raw files, which are read-only"
+        return _report_problem(name, finding, "run `cortex doctor` as a user who can write to them")
     if not await asyncio.to_thread(clear_activity, ctx.settings, waiting):
-        told = f"perhaps still named in the activity record, which cannot be changed: {len(waiting)} forgotten"
-        return _bad(name, told, "make the folder that ends in .activity writable, or delete it")
-    # What to look for is gone with the facts. A file written anew holds none of it, wherever it was.
+        finding = f"{counted(len(waiting), 'forgotten fact')} may remain in the activity record, which is read-only"
+        return _report_problem(name, finding, "make the folder that ends in .activity writable, or delete it")
+    # The erased text is no longer known, so it cannot be searched for. Rewriting the database removes it wherever it
+    # is.
     if await scrub(ctx):
         await asyncio.to_thread(ctx.database.rewrite)
         if await asyncio.to_thread(ctx.database.empty_log):
             at = ctx.now()
             await ctx.database.write(lambda tx: erasure.mark_scrubbed(tx, waiting, at))
-            return _good(name, f"scrubbed now, by writing the file anew: {len(waiting)} forgotten")
-    told = f"perhaps still in the write-ahead log, which another process reads: {len(waiting)} forgotten"
-    return _bad(name, told, "close that process, then `cortex doctor` again")
+            return _report_ok(
+                name, f"rewrote the database to remove the traces of {counted(len(waiting), 'forgotten fact')}"
+            )
+    finding = (
+        f"{counted(len(waiting), 'forgotten fact')} may remain in the write-ahead log, which another process reads"
+    )
+    return _report_problem(name, finding, "close that process, then run `cortex doctor` again")
 
 
 async def _check_cluster(ctx: Context, name: str) -> Check:
     status = await read_status(ctx)
-    found = "; ".join([status.summary, *status.warnings])
+    finding = "; ".join([status.summary, *status.warnings])
     if status.state in {"single", "ok"}:
-        return _good(name, found)
-    return _bad(name, found, "`cortex cluster status` shows the members, and docs/runbook.md what to do")
+        return _report_ok(name, finding)
+    return _report_problem(name, finding, "run `cortex cluster status` to see the members, and follow docs/runbook.md")
 
 
 async def _check_code(ctx: Context, name: str) -> Check:
-    return _good(name, await asyncio.to_thread(code_files.check_workspaces, ctx.settings, ctx.progress))
+    return _report_ok(name, await asyncio.to_thread(code_files.check_workspaces, ctx.settings, ctx.progress))
 
 
 _CHECKS = {

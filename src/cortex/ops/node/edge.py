@@ -1,4 +1,4 @@
-"""Operations on what stands between callers and the file: kept answers, breakers, and the room that is left."""
+"""Operations on a server's query cache, circuit breakers and resource limits."""
 
 from typing import Annotated, Literal
 
@@ -12,32 +12,32 @@ from cortex.ops.operation import Cli, Request, operation
 
 
 class BreakerState(Struct, frozen=True, kw_only=True):
-    """`open`: left alone for a while, since it failed."""
+    """The state of a circuit breaker. `open` means that the service failed and is not called for a while."""
 
     name: Literal["redis", "embedder"]
     state: State
-    retry_ms: Annotated[int, Meta(description="When it is tried again; 0 unless it is open.")]
+    retry_ms: Annotated[int, Meta(description="Milliseconds until the next attempt; 0 unless the breaker is open.")]
 
 
 class EdgeHealth(Struct, frozen=True, kw_only=True):
-    """What this process has, and how much of it is taken. Limits of 0 are none."""
+    """The resource usage and limits of this process. A limit of 0 means no limit."""
 
     edge_mode: bool
     breakers: list[BreakerState]
-    memory_mb: Annotated[float | None, Meta(description="null where the system does not tell it.")]
+    memory_mb: Annotated[float | None, Meta(description="Memory in use; null if the system does not report it.")]
     memory_mb_max: int
-    memory_tight: Annotated[bool, Meta(description="Whether heavy work is refused for want of memory.")]
-    disk_full: Annotated[bool, Meta(description="Whether new facts are refused for want of space.")]
+    memory_tight: Annotated[bool, Meta(description="Whether heavy work is refused because memory is low.")]
+    disk_full: Annotated[bool, Meta(description="Whether new facts are refused because the disk is nearly full.")]
     connections: int
     connections_max: int
     answers: int
     answers_max: int
-    model: Annotated[str | None, Meta(description="What searches go by besides words; null for words alone.")]
-    model_lacking: Annotated[str | None, Meta(description="Why searches go by words alone.")]
+    model: Annotated[str | None, Meta(description="The model for semantic search; null if search is full-text only.")]
+    model_lacking: Annotated[str | None, Meta(description="The reason if semantic search is unavailable.")]
 
 
 class ReadEdgeHealth(Request[EdgeHealth], frozen=True, kw_only=True):
-    """Ask how a node is under load."""
+    """Get a server's resource usage."""
 
 
 @operation(
@@ -49,16 +49,19 @@ class ReadEdgeHealth(Request[EdgeHealth], frozen=True, kw_only=True):
     http=("GET /v1/edge/health",),
 )
 async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
-    """How much memory, space, connections and kept answers there are, and what is left alone since it failed."""
+    """Show resource usage and circuit breakers.
+
+    Covers memory, disk space, connections and the query cache. A breaker is open while a failing service is paused.
+    """
     embedder, guard, shared = ctx.semantic_index.embedder, ctx.resource_guard, ctx.answers.shared
     if guard is not None:
         guard.look()
     lacking = embedder.unavailable_reason()
-    breakers = [] if shared is None else [_breaker("redis", shared.breaker)]
+    breakers = [] if shared is None else [_describe_breaker("redis", shared.breaker)]
     used = resident_mb()
     return EdgeHealth(
         edge_mode=ctx.settings.edge_mode == "on",
-        breakers=[*breakers, *([] if embedder.absent else [_breaker("embedder", embedder.breaker)])],
+        breakers=[*breakers, *([] if embedder.absent else [_describe_breaker("embedder", embedder.breaker)])],
         memory_mb=None if used is None else round(used, 1),
         memory_mb_max=ctx.settings.max_memory_mb,
         memory_tight=guard is not None and guard.tight,
@@ -72,14 +75,14 @@ async def health(ctx: Context, request: ReadEdgeHealth) -> EdgeHealth:
     )
 
 
-def _breaker(name: Literal["redis", "embedder"], breaker: Breaker) -> BreakerState:
+def _describe_breaker(name: Literal["redis", "embedder"], breaker: Breaker) -> BreakerState:
     return BreakerState(name=name, state=breaker.state, retry_ms=breaker.left_ms)
 
 
 class EdgeMetrics(Struct, frozen=True, kw_only=True):
-    """Figures since this process began. Rates are null before anything was looked for.
+    """Statistics since this process started. Rates are null before the first lookup.
 
-    Latencies are those of HTTP requests, as the bound in milliseconds that half of them, or 99 of 100, did not exceed.
+    The latencies are upper bounds, in milliseconds, for the median and the 99th percentile of HTTP requests.
     """
 
     cache_hits: int
@@ -96,7 +99,7 @@ class EdgeMetrics(Struct, frozen=True, kw_only=True):
 
 
 class ReadEdgeMetrics(Request[EdgeMetrics], frozen=True, kw_only=True):
-    """Ask for the figures of the cache and of the queues."""
+    """Get cache and queue statistics."""
 
 
 @operation(
@@ -108,7 +111,7 @@ class ReadEdgeMetrics(Request[EdgeMetrics], frozen=True, kw_only=True):
     http=("GET /v1/edge/metrics",),
 )
 async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
-    """How many answers came from memory, how much is waiting, and how long requests took."""
+    """Show cache hits, queue lengths and request latencies."""
     lookups = {place: int(series.value) for place, series in process_metrics.CACHE_LOOKUPS.series.items()}
     hits, misses = (lookups.get(("memory", result), 0) for result in ("hit", "miss"))
     return EdgeMetrics(
@@ -121,28 +124,31 @@ async def metrics(ctx: Context, request: ReadEdgeMetrics) -> EdgeMetrics:
         writes_waiting=ctx.database.writes_waiting,
         reads_waiting=ctx.database.reads_waiting,
         requests_in_flight=int(process_metrics.IN_FLIGHT.labels().value),
-        latency_ms_p50=_below(0.5),
-        latency_ms_p99=_below(0.99),
+        latency_ms_p50=_estimate_latency_ms(0.5),
+        latency_ms_p99=_estimate_latency_ms(0.99),
     )
 
 
-def _below(part: float) -> float | None:
-    """The bound in milliseconds that this part of the requests did not exceed; None without any, or beyond the last."""
-    found = process_metrics.quantile_bound(
-        part, process_metrics.sum_counts(list(process_metrics.REQUEST_SECONDS.series.values()))
+def _estimate_latency_ms(quantile: float) -> float | None:
+    """Return an upper bound for this latency quantile, or None if there are no requests or it exceeds all buckets."""
+    bound = process_metrics.quantile_bound(
+        quantile, process_metrics.sum_counts(list(process_metrics.REQUEST_SECONDS.series.values()))
     )
-    return None if found is None or found == float("inf") else found * 1000
+    return None if bound is None or bound == float("inf") else bound * 1000
 
 
 class Invalidated(Struct, frozen=True, kw_only=True):
-    """How many answers this process let go of; `shared` says whether Redis did, null where none is used."""
+    """The number of cached results that this process dropped.
+
+    `shared` is true if the Redis cache was cleared too, and null if Redis is not used.
+    """
 
     answers: int
     shared: bool | None
 
 
 class InvalidateCache(Request[Invalidated], frozen=True, kw_only=True):
-    """Let go of every kept answer."""
+    """Clear the query cache."""
 
 
 @operation(
@@ -156,9 +162,9 @@ class InvalidateCache(Request[Invalidated], frozen=True, kw_only=True):
     scope="admin",
 )
 async def invalidate(ctx: Context, request: InvalidateCache) -> Invalidated:
-    """Let go of every kept answer, in every process that shares them.
+    """Clear the query cache in every process that shares it.
 
-    They are never stale, so this is seldom of use.
+    Cached results are never stale, so this is rarely needed.
     """
     count = ctx.answers.clear()
     return Invalidated(answers=count, shared=await ctx.answers.evict())

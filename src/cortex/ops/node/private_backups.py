@@ -1,4 +1,4 @@
-"""The private file inside a backup of the shared one, in a table that only backups have."""
+"""Packing of the private database into a backup of the shared one, in a table that exists only in backups."""
 
 from contextlib import closing, suppress
 from pathlib import Path
@@ -18,7 +18,7 @@ _PART_BYTES = 1 << 20
 
 
 def pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | None:
-    """Add the private file `path`, if it exists, to the backup `target`. Returns why it had to be left out."""
+    """Add the private database at `path`, if any, to the backup `target`. Return an error message if that fails."""
     if not path.exists():
         return None
     try:
@@ -28,7 +28,7 @@ def pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | Non
             data = source.serialize("main")
     except (apsw.Error, CortexError) as error:
         cause = error if isinstance(error, CortexError) else translate(error, str(path))
-        return f"the private file was left out: {cause.message}"
+        return f"the private database was left out: {cause.message}"
     if not data:  # empty: another process is creating it
         return None
     target.execute(backup.PACKED_PRIVATE_FILE)
@@ -38,19 +38,19 @@ def pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | Non
 
 
 def add_to_node_backup(settings: Settings, target: Path) -> str | None:
-    """Add the private file, which `settings` are of, to a backup from a node. Returns why it had to be left out."""
+    """Add the private database of `settings` to a backup from a server. Return an error message if that fails."""
     try:
         with closing(connect(target, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             tx.execute("BEGIN IMMEDIATE")
             error = pack_private_file(settings.db, tx, settings.busy_timeout_ms)
             tx.execute("COMMIT")
     except apsw.Error as cause:
-        return f"the private file was left out: {translate(cause, str(target)).message}"
+        return f"the private database was left out: {translate(cause, str(target)).message}"
     return error
 
 
 def unpack_private_file(settings: Settings, copy: Path) -> Path | None:
-    """Take the private file out of a backup's working copy, leaving no trace there. None if it has none."""
+    """Extract the private database from a backup's working copy and erase it there. Return None if it has none."""
     path = copy.with_name("private.db")
     with closing(connect(copy, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         if not tx.table_exists("main", "packed_private_file"):
@@ -65,9 +65,9 @@ def unpack_private_file(settings: Settings, copy: Path) -> Path | None:
 
 
 def _carry_keeps_user(settings: Settings, unpacked: Path) -> None:
-    """A backup from before `user` became private must not start sharing it again."""
+    """Keep `user` private after restoring a backup from before it became private."""
     keeps = False
-    # A damaged file is left to the restore, which reports it.
+    # Ignore a damaged database here. The restore reports it.
     with suppress(apsw.Error, CortexError):
         if settings.private_db.exists():
             with closing(connect(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as current:

@@ -1,1 +1,1 @@
-"""What a node records about its API keys, hub, devices, cluster and workspaces, for use by several subjects."""
+"""Records of API keys, the hub, devices, the cluster and workspaces that several groups of operations share."""

@@ -1,4 +1,4 @@
-"""When API keys expire: parsing `expires`, and the doctor's warning."""
+"""Expiry of API keys: parsing of `expires`, and the warning in `doctor`."""
 
 import re
 from typing import Any
@@ -18,7 +18,7 @@ _HINT = "pass a duration (90d, 12h; units s, m, h, d, w, y), a date (2030-01-31,
 
 
 def parse_expiry(text: str, now: str) -> str:
-    """Convert a duration, a date (its start in UTC) or a time to a stored time. Raises Invalid unless it is ahead."""
+    """Convert a duration, a date (its start in UTC) or a time to a stored time. Raises Invalid if it is in the past."""
     text = text.strip()
     try:
         expires_at = times.read_span(f"{text}T00:00:00Z" if _DATE.fullmatch(text) else text, now, ahead=True)[0]
@@ -32,12 +32,11 @@ def parse_expiry(text: str, now: str) -> str:
 
 
 def has_expired(expires_at: str | None, now: str) -> bool:
-    """Whether a key with this expiry is refused at `now`."""
     return expires_at is not None and expires_at <= now
 
 
 def expires_soon(expires_at: str | None, now: str) -> bool:
-    """Whether a key has at most WARNING_DAYS left."""
+    """Check whether a key expires within WARNING_DAYS."""
     return has_expired(expires_at, times.later(now, seconds=WARNING_DAYS * _DAY_SECONDS))
 
 
@@ -50,8 +49,8 @@ def diagnose_expiry(tx: Tx, now: str) -> tuple[str, str] | None:
         return None
     expired = [f"{name!r} expired at {at[:19]}Z" for name, at in reversed(keys) if has_expired(at, now)]
     soon = [f"{name!r} expires at {at[:19]}Z" for name, at in keys[len(expired) :] if expires_soon(at, now)]
-    found = [*(soon or [f"none expires within {WARNING_DAYS} days"]), *expired]
-    if len(found) > NAMED_KEYS_MAX:
-        found[NAMED_KEYS_MAX:] = [f"`cortex key list` shows {counted(len(found) - NAMED_KEYS_MAX, 'other')}"]
+    parts = [*(soon or [f"none expires within {WARNING_DAYS} days"]), *expired]
+    if len(parts) > NAMED_KEYS_MAX:
+        parts[NAMED_KEYS_MAX:] = [f"`cortex key list` shows {counted(len(parts) - NAMED_KEYS_MAX, 'other')}"]
     hint = "create a replacement with `cortex key create`, then run `cortex key revoke NAME`"
-    return "; ".join(found), hint if soon else ""
+    return "; ".join(parts), hint if soon else ""

@@ -1,4 +1,4 @@
-"""API keys as members of a cluster share them, and the command that makes and revokes them."""
+"""The API key records that cluster members share, and the command that creates and revokes keys."""
 
 from typing import Any
 
@@ -9,10 +9,10 @@ from cortex.ops.permissions import Scope
 
 
 class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A row of `api_key` without the time of its last use, which each node keeps for itself.
+    """A row of `api_key`, without the time of last use, which each node tracks separately.
 
-    `expires_at` is left out unless set. So a member that is too old to enforce it reads every other key, and stops at
-    this one with UPGRADE_NEEDED instead of accepting it for ever.
+    `expires_at` is omitted unless set. A member too old to enforce expiry can therefore read keys without one, but
+    stops with UPGRADE_NEEDED at a key with one, instead of accepting that key forever.
     """
 
     id: str
@@ -36,7 +36,7 @@ _MERGE = (
 
 
 class KeysChanged(Struct, frozen=True):
-    """Keys that were made or revoked. Applying it never fails, and never makes a revoked key valid again."""
+    """The command that creates or revokes keys. It never fails, and never makes a revoked key valid again."""
 
     keys: tuple[ApiKeyRecord, ...]
 
@@ -46,7 +46,7 @@ class KeysChanged(Struct, frozen=True):
 
 
 def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, ...]:
-    """All keys, or those with this id or name; the oldest first."""
+    """Read all keys, or those with this id or name, oldest first."""
     rows: Any = tx.execute(
         f"SELECT {_COLUMNS} FROM api_key WHERE ?1 IS NULL OR ?1 IN (id, name) ORDER BY id", (id_or_name,)
     )
@@ -54,9 +54,9 @@ def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, .
 
 
 def list_key_agents(tx: Tx) -> frozenset[str]:
-    """The agents that keys stand for, in lower case: names that differ in their case alone look alike.
+    """List the agents that API keys are bound to, in lowercase so that a change of case cannot impersonate one.
 
-    An expired key keeps its agent's name reserved until it is revoked.
+    An expired key keeps its agent's name reserved until the key is revoked.
     """
-    found = tx.execute("SELECT lower(agent) FROM api_key WHERE agent IS NOT NULL AND revoked_at IS NULL").fetchall()
-    return frozenset(str(agent) for (agent,) in found)
+    rows = tx.execute("SELECT lower(agent) FROM api_key WHERE agent IS NOT NULL AND revoked_at IS NULL").fetchall()
+    return frozenset(str(agent) for (agent,) in rows)

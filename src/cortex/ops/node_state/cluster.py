@@ -4,18 +4,20 @@ from typing import Literal, Protocol
 
 from msgspec import Struct
 
-# single: no cluster. stopped: a member's file that no node serves. forming: founding members are missing.
-# degraded: votes work, but something needs attention. no_majority: only facts work. removed: by the others.
+# The states are `single` (no cluster), `stopped` (no server runs this member), `forming` (initial members are missing),
+# `degraded` (votes work, but something needs attention), `no_majority` (only facts work) and `removed` (the other
+# members removed this one).
 ClusterState = Literal["single", "stopped", "forming", "ok", "degraded", "no_majority", "removed"]
-# waiting: its etcd does not run yet. member: etcd is external, or the node cannot be asked for its role.
+# `waiting` means that the member's etcd is not running yet. `member` means that etcd is external, or that the role
+# could not be determined.
 MemberRole = Literal["leader", "follower", "learner", "waiting", "member"]
 
 
 class ClusterNode(Struct, frozen=True, kw_only=True):
-    """One member, as the answering node last saw it.
+    """One cluster member, as last seen by the responding node.
 
-    The lags count the entries of the votes log and of the facts' ledgers that another member has and this one lacks.
-    `url` is for clients, `address` for other members, `applied` the number of etcd's batches applied.
+    `vote_lag` and `fact_lag` count the votes log and ledger entries that this member lacks. `url` is for clients, and
+    `address` is for other members. `applied` is the number of etcd batches applied.
     """
 
     node: str
@@ -32,13 +34,13 @@ class ClusterNode(Struct, frozen=True, kw_only=True):
 
 
 class ClusterNodes(Struct, frozen=True, kw_only=True):
-    """The members, by name."""
+    """The members, sorted by name."""
 
     nodes: list[ClusterNode]
 
 
 class ClusterStatus(Struct, frozen=True, kw_only=True):
-    """The cluster as the member `node` sees it. `summary` says in a sentence what works."""
+    """The cluster as seen by the member `node`. `summary` describes its state in one sentence."""
 
     state: ClusterState
     summary: str
@@ -53,7 +55,7 @@ class ClusterStatus(Struct, frozen=True, kw_only=True):
 
 
 class JoinToken(Struct, frozen=True, kw_only=True):
-    """A token, shown once, with which `uses` nodes can join through the member `node`."""
+    """A token that lets `uses` nodes join through the member `node`. It is shown only once."""
 
     token: str
     cluster: str
@@ -64,7 +66,7 @@ class JoinToken(Struct, frozen=True, kw_only=True):
 
 
 class MembershipChange(Struct, frozen=True, kw_only=True):
-    """The node that joined or left, and the members after that."""
+    """The node that joined or left, and the resulting members."""
 
     change: Literal["joined", "left"]
     cluster: str
@@ -74,16 +76,16 @@ class MembershipChange(Struct, frozen=True, kw_only=True):
 
 
 class RunningMember(Protocol):
-    """The member that this process serves."""
+    """The cluster member that runs in this process."""
 
     def is_ready(self) -> bool:
-        """Whether a node of cluster.peers has caught up with the others since its start."""
+        """Check whether a node configured with cluster.peers has caught up with the others since it started."""
         ...
 
     def get_status(self) -> ClusterStatus:
-        """The status after the last heartbeats. Waits for nothing."""
+        """Return the status from the last heartbeats, without waiting."""
         ...
 
     async def refresh_status(self) -> ClusterStatus:
-        """Ask the members and etcd now."""
+        """Query the members and etcd for the current status."""
         ...

@@ -23,7 +23,7 @@ class SkippableEntry(Struct, frozen=True, array_like=True):
 
 
 class Refusal(Struct, frozen=True):
-    """Why a log is held back, and the fingerprints of the refused entries that an admin can admit."""
+    """The reason why a device's log is held back, and fingerprints of the refused entries that an admin can admit."""
 
     cause: str
     entries: list[str] = []
@@ -42,7 +42,7 @@ class DeviceRecord(Struct, frozen=True):
 
 
 class DeviceState(Struct, frozen=True, kw_only=True):
-    """A device as its hub last saw it. `to_send` and `to_receive` count entries from the device's side."""
+    """A device as its hub last saw it. `to_send` and `to_receive` count entries from the device's point of view."""
 
     name: str
     node: str
@@ -54,36 +54,35 @@ class DeviceState(Struct, frozen=True, kw_only=True):
 
 
 def fingerprint_entry(part: LogRange, position: int) -> str:
-    """A name for exactly this entry, so that admitting it admits no other."""
+    """Return a fingerprint unique to this entry, so that admitting it admits no other."""
     named = (part.origin, part.start + position, part.leaves[position])
     return hashlib.sha256(msgspec.json.encode(named)).hexdigest()[:32]
 
 
 def read_record(tx: Tx, name: str) -> DeviceRecord:
-    """The record of the device with this API key; empty if there is none."""
+    """Read the record of the device with this API key name. Return an empty record if there is none."""
     return msgspec.json.decode(hub_state.read_value(tx, f"device {name}") or "{}", type=DeviceRecord)
 
 
 def write_record(tx: Tx, name: str, record: DeviceRecord) -> None:
-    """Store a device's record."""
     hub_state.write_value(tx, f"device {name}", msgspec.json.encode(record).decode())
 
 
 def list_states(tx: Tx, now: str) -> list[DeviceState]:
-    """Every device that has synced with this node."""
-    held = {origin: heads.parse_size(head) for origin, head in heads.read_heads(tx).items()}
+    """List every device that has synced with this hub."""
+    hub_sizes = {origin: heads.parse_size(head) for origin, head in heads.read_heads(tx).items()}
     recorded = {str(name) for (name,) in tx.execute("SELECT substr(name, 8) FROM hub_state WHERE name GLOB 'device *'")}
     valid = "SELECT 1 FROM api_key WHERE name = ? AND revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
     states = []
     for name in sorted({*recorded, *hub_state.list_devices(tx)}):
         record = read_record(tx, name)
-        theirs = record.sizes or held
+        device_sizes = record.sizes or hub_sizes
         state = DeviceState(
             name=name,
             node=record.node,
             synced_at=record.synced_at,
-            to_send=sum(max(0, size - held.get(origin, 0)) for origin, size in theirs.items()),
-            to_receive=sum(max(0, size - theirs.get(origin, 0)) for origin, size in held.items()),
+            to_send=sum(max(0, size - hub_sizes.get(origin, 0)) for origin, size in device_sizes.items()),
+            to_receive=sum(max(0, size - device_sizes.get(origin, 0)) for origin, size in hub_sizes.items()),
             refusals=[refusal.cause for refusal in record.refusals.values()],
             key_valid=name == "owner" or value(tx, valid, (name, now)) is not None,
         )
@@ -92,7 +91,7 @@ def list_states(tx: Tx, now: str) -> list[DeviceState]:
 
 
 def describe_device(state: DeviceState) -> str:
-    """A device on one line."""
+    """Describe a device in one line."""
     lag = f"{state.to_send:,} to send, {state.to_receive:,} to receive"
     parts = [f"{state.name}: last sync {state.synced_at or 'unknown'}", lag]
     parts += [] if state.key_valid else ["its API key is revoked or has expired"]
@@ -100,19 +99,21 @@ def describe_device(state: DeviceState) -> str:
 
 
 def diagnose_devices(tx: Tx, now: str) -> tuple[str, str] | None:
-    """For `doctor`: the finding, and a hint if a log is held back. None without devices."""
+    """Return the finding for `doctor`, with a hint if a log is held back. Return None if there are no devices."""
     states = list_states(tx, now)
-    if held := [state for state in states if state.refusals and state.key_valid]:
-        return ". ".join(map(describe_device, held)), "`cortex hub status` lists all devices"
+    if held_back := [state for state in states if state.refusals and state.key_valid]:
+        return ". ".join(map(describe_device, held_back)), "`cortex hub status` lists all devices"
     return (f"{len(states)} known, none held back", "") if states else None
 
 
 def explain_unconfirmed(tx: Tx, peers: list[str], now: str) -> list[str]:
-    """For `forget`: when the unconfirmed peers and this hub's devices will erase the text, if ever."""
+    """Explain when, if ever, the unconfirmed peers and this hub's devices will erase a forgotten text."""
     states, notes = list_states(tx, now), []
     if "hub" in peers and (refusal := hub_state.read_value(tx, hub_state.REFUSAL)) is not None:
         peers = [name for name in peers if name != "hub"]
-        notes.append(f"Not confirmed by hub, which keeps the text while this device is held back: {refusal}")
+        notes.append(
+            f"Not confirmed by the hub, which keeps the text as long as it refuses this device's sync: {refusal}"
+        )
     if names := [*peers, *(state.name for state in states if state.key_valid and not state.refusals)]:
         notes.append(f"Not confirmed by {', '.join(names)}: erased there at the next sync")
     if names := [state.name for state in states if state.key_valid and state.refusals]:

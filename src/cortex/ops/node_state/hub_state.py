@@ -1,4 +1,4 @@
-"""What a device remembers of its hub between rounds, and the checks of writes that the hub would refuse."""
+"""A device's stored state about its hub, and checks that reject writes which the hub would refuse."""
 
 from typing import Annotated
 
@@ -12,54 +12,55 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.erasure import UNSCRUBBED
 from cortex.settings import Settings
 
-# The name in `hub_state` of the hub's last refusal. It is deleted by the next complete round.
+# The `hub_state` row that holds the hub's last refusal. The next successful sync deletes it.
 REFUSAL = "refusal"
 
 
 class HubInfo(Struct, frozen=True, kw_only=True):
-    """What a hub says of itself and of the caller's key."""
+    """The hub's report on its own state and on the caller's API key."""
 
-    route: Annotated[list[str], Meta(description="The files that a vote passes, up to the one that counts it.")]
+    route: Annotated[
+        list[str], Meta(description="The databases that a vote passes through, ending with the one that counts it.")
+    ]
     have: Annotated[dict[str, str], Meta(description="Size and head of each log, as in a sync message.")]
     votes_log: str | None
     votes_head: str | None
-    admin: Annotated[bool, Meta(description="Whether the key has the scope admin.")]
-    agent: Annotated[str | None, Meta(description="The one agent that the key acts as.")]
-    taken: Annotated[list[str], Meta(description="Agents that have other API keys, in lower case.")] = []
-    expires_at: Annotated[str | None, Meta(description="When the key expires.")] = None
-    refuses_personal: Annotated[bool, Meta(description="Whether personal data from this key is refused.")] = False
+    admin: Annotated[bool, Meta(description="Whether the API key has the scope admin.")]
+    agent: Annotated[str | None, Meta(description="The agent that the API key is bound to, if any.")]
+    taken: Annotated[list[str], Meta(description="The agents that are bound to other API keys, in lowercase.")] = []
+    expires_at: Annotated[str | None, Meta(description="When the API key expires.")] = None
+    refuses_personal: Annotated[bool, Meta(description="Whether the hub refuses personal data from this API key.")] = (
+        False
+    )
 
 
 def read_value(tx: Tx, name: str) -> str | None:
-    """A remembered value; None if there is none."""
     stored = value(tx, "SELECT value FROM hub_state WHERE name = ?", (name,))
     return None if stored is None else str(stored)
 
 
 def write_value(tx: Tx, name: str, text: str) -> None:
-    """Remember a value."""
     tx.execute("INSERT OR REPLACE INTO hub_state VALUES (?, ?)", (name, text))
 
 
 def read_info(tx: Tx) -> HubInfo | None:
-    """What the hub said last; None before it was first reached."""
+    """Return the hub's last report, or None if the hub was never reached."""
     stored = read_value(tx, "info")
     return None if stored is None else msgspec.json.decode(stored, type=HubInfo)
 
 
 def write_info(tx: Tx, info: HubInfo) -> None:
-    """Remember what the hub said."""
     write_value(tx, "info", msgspec.json.encode(info).decode())
 
 
 def drop_forgotten(tx: Tx) -> None:
-    """Delete the waiting votes and the verdicts of facts that were just erased: their reasons may quote the text."""
+    """Delete the queued votes and the verdicts of just-erased facts, because their reasons may quote the text."""
     for table in ("hub_ballot", "hub_verdict"):
         tx.execute(f"DELETE FROM {table} WHERE fact IN (SELECT id FROM fact WHERE {UNSCRUBBED})")
 
 
 def list_devices(tx: Tx) -> list[str]:
-    """On a hub: the names of the API keys with which devices have brought their logs."""
+    """List the names of the API keys with which devices have synced to this hub."""
     return [str(name) for (name,) in tx.execute("SELECT DISTINCT key_name FROM sync_origin ORDER BY 1")]
 
 
@@ -73,7 +74,7 @@ class KeyLimits(Struct, frozen=True):
 
 
 def read_limits(tx: Tx, settings: Settings) -> KeyLimits | None:
-    """The limits that the hub last reported. None without a hub."""
+    """Return the limits that the hub last reported, or None if there is no hub."""
     stored = read_value(tx, "info")
     return None if stored is None or not settings.hub_file.exists() else msgspec.json.decode(stored, type=KeyLimits)
 

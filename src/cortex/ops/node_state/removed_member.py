@@ -1,6 +1,7 @@
-"""A member that its cluster has removed gets no revocations, and its writes reach nobody. So it refuses both.
+"""The marker for a member that was removed from its cluster.
 
-The mark is in the database, where every process that uses the file sees it.
+Such a member hears of no revocations and its writes reach no other node, so it refuses API keys and writes. The marker
+is in the database, so that every process sees it.
 """
 
 from cortex.db.connect import Tx, integer
@@ -8,7 +9,7 @@ from cortex.errors import Unavailable
 
 
 class MemberRemoved(Unavailable):
-    """The file belongs to a member that was removed from its cluster."""
+    """The database belongs to a member that was removed from its cluster."""
 
     def __init__(
         self,
@@ -19,5 +20,5 @@ class MemberRemoved(Unavailable):
 
 
 def is_removed(tx: Tx) -> bool:
-    """Whether this file's member knows that it was removed."""
+    """Check whether this member has learned that it was removed."""
     return bool(integer(tx, "SELECT removed FROM member"))

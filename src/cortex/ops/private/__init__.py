@@ -1,1 +1,1 @@
-"""The private file: a second database for personal facts, which never syncs."""
+"""The private database, which holds personal facts and never syncs."""

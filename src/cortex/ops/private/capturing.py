@@ -1,4 +1,4 @@
-"""Storing the facts that hooks capture. `ctx` is always the context of the private file."""
+"""Storage of the facts that hooks capture. `ctx` is always the context of the private database."""
 
 from collections.abc import Sequence
 from functools import partial
@@ -12,7 +12,7 @@ from cortex.ops.facts.write import NewFact, decide
 
 
 async def store_once(ctx: Context, fact_id: str, fact: NewFact) -> bool:
-    """Store a fact under this id, unless the id was ever used: retracted and forgotten facts do not come back."""
+    """Store a fact under this id unless the id was ever used, so that retracted and forgotten facts stay gone."""
     assert ctx.settings.is_private_file, "captured facts are private"
     if await ctx.database.read(partial(captured.is_used, fact_id=fact_id)):
         return False
@@ -24,7 +24,7 @@ async def store_once(ctx: Context, fact_id: str, fact: NewFact) -> bool:
 
 
 async def store_lessons(ctx: Context, lessons: Sequence[NewFact], limit: int) -> int:
-    """Store at most `limit` lessons that the project never had. Returns how many were stored."""
+    """Store up to `limit` lessons that are new to the project. Return the number stored."""
     stored = 0
     for lesson in lessons:
         if stored >= limit:

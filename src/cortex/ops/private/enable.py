@@ -1,4 +1,4 @@
-"""Making the project `user` private, and saying in `doctor` whether it is."""
+"""Making the project `user` private, and the texts with which `doctor` reports that it is shared."""
 
 from collections.abc import Mapping
 from functools import partial
@@ -15,12 +15,16 @@ from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Request
 from cortex.ops.private import moving
 
-SHARED_FOUND = "`user` facts are shared: everybody who uses this memory gets your personal preferences"
+SHARED_FOUND = "`user` facts are shared: everyone who uses this memory gets your personal preferences"
 SHARED_HINT = "`cortex private enable` keeps them on this machine"
 
 
 class PrivateFile(Struct, frozen=True, kw_only=True):
-    """`moved` facts left the shared file. `copied` ones had already reached the hub, which still has them."""
+    """The result of making `user` private.
+
+    `moved` counts the facts removed from the shared database. `copied` counts those that had already reached the hub,
+    which still has them.
+    """
 
     path: str
     moved: int = 0
@@ -33,26 +37,26 @@ class EnablePrivate(Request[PrivateFile], frozen=True, kw_only=True):
 
 
 async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -> PrivateFile:
-    """Move this machine's `user` facts. `hub_heads` is what the hub holds now; None if that is unknown."""
+    """Move this machine's `user` facts to the private database. `hub_heads` are the hub's log heads, if known."""
     sizes = {origin: heads.parse_size(head) for origin, head in (hub_heads or {}).items()}
     list_own = partial(moving.list_user_facts, ctx=ctx, hub_sizes=sizes)
 
     def check(tx: Tx) -> None:
-        # Erasing a fact that another node holds would erase it there too.
+        # Erasing a fact that another node has would erase it there too.
         unsent = [one for one, is_sent in list_own(tx).items() if not is_sent]
         if unsent and hub_state.list_devices(tx):
             raise Conflict(
-                "cannot make `user` private: devices of this node hold its `user` facts",
+                "cannot make `user` private: this hub's devices already have its `user` facts",
                 "keep sharing them with `cortex hub set URL --share-user`",
             )
         if unsent and hub_heads is None and (change_order.is_merged(tx) or hub_state.read_value(tx, "synced_at")):
             raise Unavailable(
-                "cannot make `user` private: this memory has synced before, and no hub answers",
+                "cannot make `user` private: this database has synced before, and no hub responds",
                 "try again when the hub can be reached",
             )
 
     await ctx.database.read(check)
-    await moving.set_keeps_user(ctx, keeps=True)  # first, so that other processes stop adding to what is moved
+    await moving.set_keeps_user(ctx, keeps=True)  # Do this first, so that other processes stop adding shared ones.
     own = await ctx.database.read(list_own)
     sent = {one for one, is_sent in own.items() if is_sent}
     await moving.move_facts(ctx, own, keep=sent)
@@ -64,11 +68,14 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
 
 
 async def enable_for_client(private: Context) -> PrivateFile:
-    """For a client of a node. The node does not record which person a `user` fact is about, so nothing is copied."""
+    """Make `user` private on a server's client.
+
+    Nothing is copied, because the server does not record which person a `user` fact is about.
+    """
     await private.database.write(partial(private_facts.set_keeps_user, keeps=True))
     path = str(private.database.path)
     notes = [
         f"new `user` facts stay on this machine, in {path}; restart your agents, so that their MCP servers use it",
-        "the node keeps its `user` facts, which are no longer shown here: store yours again",
+        "the server keeps its `user` facts, but they are no longer shown here: store yours again",
     ]
     return PrivateFile(path=path, notes=notes)

@@ -1,4 +1,4 @@
-"""The two places that a request can go to."""
+"""The shared and the private database, as targets for a request."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -19,42 +19,45 @@ _FULL_ID_DIGITS = 32
 
 @dataclass(frozen=True)
 class BothFiles:
-    """`shared` runs a request on the shared file or a node, `private` on the private file, which `ctx` is of."""
+    """The two targets of a request.
+
+    `shared` runs it on the shared database or a server, and `private` on the private database, whose context is `ctx`.
+    """
 
     shared: Run
     private: Run
     ctx: Context
     keeps_user: bool
     is_remote: bool
-    # The context of the shared file, unless that is on a node.
+    # The context of the shared database, or None if that is on a server.
     shared_ctx: Context | None = None
 
-    def is_private_project(self, given: str | None) -> bool:
-        """Whether the whole project lives in the private file. None is the caller's project."""
-        return self.keeps_user and (self.ctx.caller.project if given is None else check_name(given)) == USER
+    def is_private_project(self, project: str | None) -> bool:
+        """Check whether the entire project is stored in the private database. None means the caller's project."""
+        return self.keeps_user and (self.ctx.caller.project if project is None else check_name(project)) == USER
 
     def is_only_private(self, request: Any) -> bool:
-        """Whether a request that names a project, or all of them, has nothing to do in the shared file."""
+        """Check whether a request concerns only a private project, so that the shared database can be skipped."""
         return not getattr(request, "all_projects", False) and self.is_private_project(request.project)
 
     def is_hidden(self, project: str) -> bool:
-        """Whether the shared facts of a project are other people's."""
+        """Check whether a project's shared facts are hidden because they belong to other people."""
         return self.keeps_user and project == USER
 
     async def find_private(self, name: str) -> str | None:
-        """The full id of the private fact that `name` stands for, if there is one."""
+        """Return the full id of the private fact that `name` matches, if any."""
         try:
             return await self.ctx.database.read(partial(lookup.resolve, name=name, reach=self.ctx.reach))
         except NotFound:
             return None
 
     async def resolve_private(self, name: str) -> str | None:
-        """As `find_private`, but raises Conflict if a short id also fits a shared fact."""
+        """Like `find_private`, but raise Conflict if a short id also matches a shared fact."""
         fact_id = await self.find_private(name)
         if fact_id is not None and len(plain(name)) < _FULL_ID_DIGITS:
-            from cortex.ops.facts.read import ShowFact  # a search should not wait for this import
+            from cortex.ops.facts.read import ShowFact  # imported late for fast start-up
 
-            with suppress(NotFound, Unavailable):  # private facts stay usable while the node is away
+            with suppress(NotFound, Unavailable):  # Private facts stay usable while the server is down.
                 if (other := (await self.shared(ShowFact(id=name))).id) != fact_id:
-                    raise Conflict(f"{name!r} fits two facts, {fact_id} and {other}", "give more digits")
+                    raise Conflict(f"ambiguous id {name!r}: it matches {fact_id} and {other}", "pass more digits")
         return fact_id

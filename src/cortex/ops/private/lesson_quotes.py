@@ -1,4 +1,4 @@
-"""Forgetting a lesson also takes its sentence out of the shared episode of the session that gave it."""
+"""Removal of a forgotten lesson from the shared episode that quotes it."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -21,7 +21,7 @@ from cortex.ops.private.files import BothFiles
 
 
 async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]], both: BothFiles, request: Any) -> Any:
-    """Run `forget`, then rewrite the episodes that quote a lesson which it erased."""
+    """Run `forget`, then rewrite the episodes that quote an erased lesson."""
     before = await both.ctx.database.read(captured.list_lessons)
     shared = await _read_shared_lessons(both, request)
     result = await forget(both, request)
@@ -30,9 +30,9 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
     for lesson in before:
         if lesson.id not in remaining:
             by_session.setdefault((lesson.project, lesson.session_key), []).append(lesson)
-    for tie, lesson in shared.items():
+    for link, lesson in shared.items():
         if await _read_revisions(both, lesson.id) is None:
-            await both.ctx.database.write(partial(captured.remove_shared_lesson, lesson=tie))
+            await both.ctx.database.write(partial(captured.remove_shared_lesson, lesson=link))
             by_session.setdefault((lesson.project, lesson.session_key), []).append(lesson)
     notes, failure = [], None
     for (project, key), lessons in by_session.items():
@@ -48,30 +48,30 @@ async def forget_with_quotes(forget: Callable[[BothFiles, Any], Awaitable[Any]],
 
 
 async def _read_shared_lessons(both: BothFiles, request: Any) -> dict[SharedLesson, CapturedLesson]:
-    """The shared lessons that a request may erase, while their text can still be read."""
-    ties = await both.ctx.database.read(captured.list_shared_lessons)
-    if not ties or not getattr(request, "yes", True):
+    """Read the shared lessons that a request may erase, while their text still exists."""
+    links = await both.ctx.database.read(captured.list_shared_lessons)
+    if not links or not getattr(request, "yes", True):
         return {}
     if names := [request.id] if hasattr(request, "id") else getattr(request, "ids", []):
-        # The node is not asked about private facts, so that they can be erased while it is down.
+        # Do not ask the server about private facts, so that they can be erased while it is down.
         ids = set()
         for name in [name for name in names if await both.find_private(name) is None]:
             with suppress(NotFound):  # `forget` reports it
                 ids.add((await both.shared(ShowFact(id=name))).id)
-        ties = [tie for tie in ties if tie.shared_id in ids]
+        links = [link for link in links if link.shared_id in ids]
     elif both.is_only_private(request):
         return {}
     lessons = {}
-    for tie in ties:
-        if (revisions := await _read_revisions(both, tie.shared_id)) is not None:
+    for link in links:
+        if (revisions := await _read_revisions(both, link.shared_id)) is not None:
             project = revisions[-1].project
-            text = await _find_first_wording(both, tie, project, revisions[0].content)
-            lessons[tie] = CapturedLesson(tie.shared_id, project, tie.session_key, text)
+            text = await _find_first_wording(both, link, project, revisions[0].content)
+            lessons[link] = CapturedLesson(link.shared_id, project, link.session_key, text)
     return lessons
 
 
 async def _read_revisions(both: BothFiles, fact_id: str) -> list[Fact] | None:
-    """The history of a shared fact; None if it is erased or out of reach."""
+    """Read the history of a shared fact. Return None if it is erased or not accessible."""
     try:
         revisions: list[Fact] = (await both.shared(ReadHistory(id=fact_id))).revisions
     except NotFound:
@@ -79,19 +79,22 @@ async def _read_revisions(both: BothFiles, fact_id: str) -> list[Fact] | None:
     return revisions
 
 
-async def _find_first_wording(both: BothFiles, tie: SharedLesson, project: str, shared_text: str) -> str:
-    """The sentence that the episode quotes. If the lesson was edited before sharing, only its private id tells."""
+async def _find_first_wording(both: BothFiles, link: SharedLesson, project: str, shared_text: str) -> str:
+    """Find a lesson's original wording, which its episode quotes.
 
-    async def is_first(text: str) -> bool:
+    If the lesson was edited before sharing, only its private id, which derives from the original text, identifies it.
+    """
+
+    async def is_original(text: str) -> bool:
         choose_id = partial(captured.choose_lesson_id, project=project, text=text)
-        return await both.ctx.database.read(choose_id) == tie.private_id
+        return await both.ctx.database.read(choose_id) == link.private_id
 
-    if await is_first(shared_text):
+    if await is_original(shared_text):
         return shared_text
-    for episode in await _list_episodes(both, project, tie.session_key):
+    for episode in await _list_episodes(both, project, link.session_key):
         for revision in await _read_revisions(both, episode.id) or ():
             for sentence in find_lessons(revision.content.replace("“", "\n").replace("”", "\n")):
-                if await is_first(sentence):
+                if await is_original(sentence):
                     return sentence
     return shared_text
 
@@ -102,7 +105,7 @@ async def _list_episodes(both: BothFiles, project: str, key: str) -> list[Fact]:
 
 
 async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: list[str]) -> list[str]:
-    """A revision would leave the sentence in the history, so an episode is erased and stored again without it."""
+    """Erase each episode that quotes a lesson and store a clean copy. A revision would leave the quote in history."""
     notes = []
     for episode in await _list_episodes(both, project, key):
         revisions: list[Fact] = (await both.shared(ReadHistory(id=episode.id))).revisions
@@ -115,12 +118,15 @@ async def _rewrite_episodes(both: BothFiles, project: str, key: str, lessons: li
         stored = await both.shared(StoreFact(**fields, project=project, compare=False))
         if episode.pinned:
             await both.shared(PinFact(id=stored.id))
-        notes.append(f"The episode {short(episode.id)} quoted the lesson, and is now {short(stored.id)} without it.")
+        notes.append(
+            f"The episode {short(episode.id)} quoted the lesson, so it was replaced by {short(stored.id)}, which does "
+            "not."
+        )
     return notes
 
 
 def _remove_quotes(value: Any, lessons: list[str]) -> Any:
-    """A JSON value without the lessons in any of its strings."""
+    """Remove the lessons from every string in a JSON value."""
     if isinstance(value, dict):
         return {name: _remove_quotes(part, lessons) for name, part in value.items()}
     if isinstance(value, list):

@@ -1,4 +1,4 @@
-"""Lists of the facts and projects of both files."""
+"""Listings of facts and projects that merge the shared and the private database."""
 
 import heapq
 from collections import Counter
@@ -12,12 +12,12 @@ from cortex.ops.facts.projects import ListProjects, Projects, ProjectSummary
 from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.private.files import BothFiles
 
-# A cursor holds one for each file. `_DONE` stands for a file without further pages.
+# A cursor has one part per database. `_DONE` marks a database with no more pages.
 _SEPARATOR, _DONE = "~", "-"
 
 
 async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
-    """A page of both files, the last changed first."""
+    """Return a merged page of facts, most recently changed first."""
     if both.is_only_private(request):
         own: FactPage = await both.private(request)
         return own
@@ -49,15 +49,15 @@ async def list_facts(both: BothFiles, request: ListFacts) -> FactPage:
 
 
 async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
-    """Each project once, with the facts of both files."""
+    """List each project once, counting its facts in both databases."""
     shared: Projects = await both.shared(request)
-    by_name = {one.name: one for one in shared.projects if not both.is_hidden(one.name)}
+    by_name = {project.name: project for project in shared.projects if not both.is_hidden(project.name)}
     candidates = await both.ctx.database.read(captured.count_candidates)
-    for one in (await both.private(request)).projects:
-        if one.facts == candidates.get(one.name):
+    for project in (await both.private(request)).projects:
+        if project.facts == candidates.get(project.name):
             continue
-        other = by_name.get(one.name) or ProjectSummary(name=one.name, facts=0, changed_at=None)
-        changed_at = max(filter(None, (one.changed_at, other.changed_at)), default=None)
-        facts = one.facts - candidates.get(one.name, 0) + other.facts
-        by_name[one.name] = ProjectSummary(name=one.name, facts=facts, changed_at=changed_at)
+        other = by_name.get(project.name) or ProjectSummary(name=project.name, facts=0, changed_at=None)
+        changed_at = max(filter(None, (project.changed_at, other.changed_at)), default=None)
+        facts = project.facts - candidates.get(project.name, 0) + other.facts
+        by_name[project.name] = ProjectSummary(name=project.name, facts=facts, changed_at=changed_at)
     return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])

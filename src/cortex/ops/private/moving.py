@@ -1,4 +1,4 @@
-"""Moving the `user` facts into the private file: copy first, then erase, so that a crash loses nothing."""
+"""The move of `user` facts to the private database. It copies before it erases, so a crash loses nothing."""
 
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
@@ -40,7 +40,7 @@ class _Step(Struct, frozen=True):
 
 
 class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
-    """Facts of the shared file, with their ids, authors and times. Steps that are already here are skipped."""
+    """The command that copies shared facts with their ids, authors and times. It skips steps already applied."""
 
     order: ClassVar[Order] = "local"
 
@@ -70,7 +70,7 @@ def _is_next(tx: Tx, step: _Step) -> bool:
 
 
 class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copied_facts_erased"):
-    """Erases the facts that have not changed since they were copied. Returns the ids of the others."""
+    """The command that erases facts that are unchanged since they were copied. It returns the ids of the others."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -83,21 +83,21 @@ class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copi
 
 
 async def set_keeps_user(ctx: Context, *, keeps: bool) -> None:
-    """From now on every process stores `user` facts in the private file, or in the shared one."""
+    """Set whether all processes store `user` facts in the private database or the shared one."""
     await (await ctx.private.open()).database.write(partial(private_facts.set_keeps_user, keeps=keeps))
 
 
 def list_user_facts(tx: Tx, ctx: Context, hub_sizes: Mapping[str, int]) -> dict[str, bool]:
-    """The `user` facts that this machine created, and for each whether the hub has it."""
+    """Map each `user` fact that this machine created to whether the hub has it."""
     logs = {log.id: log for log in chain.logs(tx) if log.seen is None or ctx.node_key.vkey(log.origin) == log.vkey}
     rows: Any = tx.execute(_USER_FACTS, (USER,))
     return {fact_id: idx < hub_sizes.get(logs[log].origin, 0) for fact_id, log, idx in rows if log in logs}
 
 
 async def move_facts(ctx: Context, fact_ids: Collection[str], *, keep: Collection[str] = ()) -> None:
-    """Copy facts into the private file, and erase them from the shared one except for those in `keep`.
+    """Copy facts to the private database, then erase them from the shared one, except those in `keep`.
 
-    An erasure travels with sync, so a fact that another node holds must be in `keep`.
+    Erasures sync, so `keep` must include every fact that another node has.
     """
     private, left = await ctx.private.open(), list(fact_ids)
     while left:
@@ -129,25 +129,26 @@ def _read_histories(tx: Tx, fact_ids: list[str]) -> dict[str, list[Fact]]:
 
 
 def list_steps(histories: dict[str, list[Fact]], actor: str, new_salt: Callable[[], bytes]) -> tuple[_Step, ...]:
-    """The steps that copy these facts, in the order of time, since the times in a ledger never run back."""
+    """List the steps that copy these facts, in time order, because a ledger's time can never go back."""
     steps = []
     for fact_id, history in histories.items():
         at = ""
-        # After concurrent edits the current revision need not be the last one.
+        # After concurrent edits, the current revision is not always the last one.
         revisions = sorted(history, key=lambda one: one.retired_at is None)
         for number, fact in enumerate(revisions, 1):
             at = max(at, fact.recorded_at)
-            said = RevisionContent(id=fact_id, project=USER, salt=new_salt(), dated=True, **fields.as_stored(fact))
-            steps.append(_Step(at, fact.actor, fact_id, number, structs.replace(said, pinned=fact.pinned)))
+            content = RevisionContent(id=fact_id, project=USER, salt=new_salt(), dated=True, **fields.as_stored(fact))
+            steps.append(_Step(at, fact.actor, fact_id, number, structs.replace(content, pinned=fact.pinned)))
         if (ended := revisions[-1].retired_at) is not None:
             steps.append(_Step(max(at, ended), actor, fact_id, len(revisions) + 1, None))
     return tuple(sorted(steps, key=lambda step: step.at))
 
 
 async def withhold_user_facts(ctx: Context, message: SyncMessage) -> SyncMessage:
-    """The message without the texts of new `user` facts of this machine, which are moved instead.
+    """Remove the texts of this machine's new `user` facts from a sync message, and make those facts private.
 
-    They reach the shared file by a store that raced with the move, an interrupted move, or a restore.
+    Such facts can reach the shared database through a store that raced with the move, an interrupted move, or a
+    restore.
     """
     own = (part for part in message.logs if ctx.node_key.vkey(part.origin) == part.vkey)
     strays = {

@@ -1,4 +1,4 @@
-"""Reads that ask both files and give one answer."""
+"""Reads that query the shared and the private database and merge the results."""
 
 import asyncio
 import heapq
@@ -37,16 +37,19 @@ if TYPE_CHECKING:
     from cortex.ops.search.recall import Recall
     from cortex.ops.transfer.export import ExportFacts
 
-# What having all words of the query counts beside a cosine.
+# The weight of matching all query words, which is added to the cosine.
 _WORDS_WEIGHT = 0.35
 _FAR_NOTES = frozenset({briefings.NOTHING_CLOSE, briefings.ONLY_NEAREST})
 
 
 async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
-    """Each file's hits keep their order. Scores are relative to one file, so the lists merge by cosine and words."""
-    asked = structs.replace(request, explain=True)
-    private: SearchResult = await both.private(asked)
-    shared: SearchResult = await both.shared(asked)
+    """Search both databases and merge the hits, preserving each database's order.
+
+    Scores are not comparable across databases, so the merge uses cosine and matched words.
+    """
+    explained = structs.replace(request, explain=True)
+    private: SearchResult = await both.private(explained)
+    shared: SearchResult = await both.shared(explained)
     own = {hit.fact.id for hit in private.hits}
     visible = [
         structs.replace(hit, later=[one for one in hit.later if not both.is_hidden(one.project)])
@@ -60,16 +63,16 @@ async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
     )
     phrase = _read_phrase(both, request, period)
 
-    def measure(hit: Hit) -> float:
+    def score_hit(hit: Hit) -> float:
         cosine = max((one.score for one in hit.explain if one.list == "vector"), default=0.0)
         words = len({hit.snippet[start:end].lower() for start, end in hit.highlights})
         fit = cosine + _WORDS_WEIGHT * min(1.0, words / max(1, len(shared.terms)))
         return fit if phrase is None else period_ranking.weigh_across_files(phrase, hit.fact, fit)
 
-    # Beside close hits, those of a file with nothing close count only if they share a word with the query.
-    kept = ([hit for hit in hits if is_close or not close or hit.highlights] for hits, is_close in lists)
+    # If one database has close hits and the other has none, keep only the other's hits that share a query word.
+    candidates = ([hit for hit in hits if is_close or not close or hit.highlights] for hits, is_close in lists)
     hits: list[Hit] = []
-    for hit in heapq.merge(*kept, key=measure, reverse=True):
+    for hit in heapq.merge(*candidates, key=score_hit, reverse=True):
         score = min(hit.score, hits[-1].score) if hits else hit.score
         hits.append(structs.replace(hit, score=score, explain=hit.explain if request.explain else []))
     notes = [note for note in dict.fromkeys([*shared.notes, *private.notes]) if note != FAR_NOTE or not close]
@@ -79,7 +82,7 @@ async def search(both: BothFiles, request: SearchFacts) -> SearchResult:
 
 
 async def _attach_later(both: BothFiles, request: SearchFacts, hits: list[Hit]) -> list[Hit]:
-    """The hits with their later facts of both files. Each file's own search knew only its own."""
+    """Attach later facts from both databases to the hits. Each database's search found only its own."""
     names = fields.search_projects(both.ctx, request.project, every=request.all_projects)
 
     def read(sources: list[Source], now: str) -> dict[str, list[Fact]]:
@@ -92,7 +95,7 @@ async def _attach_later(both: BothFiles, request: SearchFacts, hits: list[Hit]) 
 
 
 def _choose_period(*results: tuple[Period | None, Sequence[Fact]]) -> Period | None:
-    """Each file settles which October is meant. The latest that has a result wins."""
+    """Choose a period if the databases read a phrase such as "October" differently: the latest with results wins."""
     periods = [(period, facts) for period, facts in results if period is not None]
     ranked = (
         (any(period.covers(fact.valid_from) for fact in facts), period.until, period) for period, facts in periods
@@ -101,7 +104,7 @@ def _choose_period(*results: tuple[Period | None, Sequence[Fact]]) -> Period | N
 
 
 def _read_phrase(both: BothFiles, request: "SearchFacts | Recall", period: Period | None) -> TimePhrase | None:
-    """The time phrase of the query, with the period that the files took it to mean."""
+    """Return the query's time phrase, resolved to the chosen period."""
     phrase = read_phrase(request.query or "", request.as_of, request.known_at, both.ctx.now())
     if phrase is None or period is None:
         return None
@@ -111,7 +114,7 @@ def _read_phrase(both: BothFiles, request: "SearchFacts | Recall", period: Perio
 def _put_dated_first(
     merged: list[Fact], lists: Sequence[list[Fact]], phrase: TimePhrase, apart: set[str]
 ) -> list[Fact]:
-    """Move up the facts that each file ranked first for the period, so that the other file's do not come between."""
+    """Move up the facts that each database ranked first for the period, so that undated facts do not come between."""
 
     def is_standing(fact: Fact) -> bool:
         return fact.pinned or fact.type == "preference"
@@ -124,15 +127,15 @@ def _put_dated_first(
 
 
 async def recall(both: BothFiles, request: "Recall") -> Briefing:
-    """One briefing within the budget."""
+    """Build one briefing from both databases, within the token budget."""
     private: Briefing = await both.private(request)
     shared: Briefing = await both.shared(request)
     is_close = any(_FAR_NOTES.isdisjoint(one.notes) for one in (shared, private))
 
     def list_facts(briefing: Briefing) -> list[Fact]:
         is_far = is_close and not _FAR_NOTES.isdisjoint(briefing.notes)
-        kept = (fact for fact in briefing.facts if not is_far or fact.pinned or fact.type == "preference")
-        return [briefings.restore_fact(fact) for fact in kept]
+        relevant = (fact for fact in briefing.facts if not is_far or fact.pinned or fact.type == "preference")
+        return [briefings.restore_fact(fact) for fact in relevant]
 
     recalled = (*shared.facts, *private.facts)
     apart = {fact.id for fact in recalled if not fact.vouched}
@@ -150,9 +153,9 @@ async def recall(both: BothFiles, request: "Recall") -> Briefing:
         later={fact.id: fact.later for fact in recalled if fact.later},
         repeats={fact.id: fact.repeats for fact in recalled},
     )
-    links = await _link_across(both, request, links, apart)
+    links = await _link_across_databases(both, request, links, apart)
     if [fact.id for fact in links.facts] == [fact.id for fact in shared.facts]:
-        return structs.replace(shared)  # a copy: a node repeats the replies to cached answers
+        return structs.replace(shared)  # Return a copy, because a server reuses the encoded reply of a cached result.
     omitted = arranging.count_unread(shared.omitted + private.omitted, facts, links)
     merged = briefings.build_briefing(
         links.facts,
@@ -166,8 +169,10 @@ async def recall(both: BothFiles, request: "Recall") -> Briefing:
     return structs.replace(merged, omitted=merged.omitted + omitted, period=period) if query else merged
 
 
-async def _link_across(both: BothFiles, request: "Recall", links: Arrangement, apart: set[str]) -> Arrangement:
-    """The merged facts with the repeats and later facts that one file has for the other."""
+async def _link_across_databases(
+    both: BothFiles, request: "Recall", links: Arrangement, apart: set[str]
+) -> Arrangement:
+    """Add the repeats and later facts that link one database's facts to the other's."""
 
     def read(sources: list[Source], now: str) -> Arrangement:
         return arranging.arrange_facts(sources, fields.view(request.as_of, request.known_at, now), links.facts, apart)
@@ -178,7 +183,7 @@ async def _link_across(both: BothFiles, request: "Recall", links: Arrangement, a
 
 
 async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
-    """The facts of both files for a hook."""
+    """Select the facts for a hook from both databases."""
     shared, private = await both.shared(request), await both.private(request)
     merged = private_facts.merge_hook_facts(shared, private, hides_user=both.keeps_user, by_type=request.prompt is None)
 
@@ -192,24 +197,27 @@ async def select_hook_facts(both: BothFiles, request: Any) -> HookFacts:
 
 
 async def export(both: BothFiles, request: "ExportFacts") -> Any:
-    """An export of all projects has both files. That of a shared project is often for others: nothing private."""
+    """Export facts. Only an export of all projects includes both databases.
+
+    An export of one shared project is often meant for other people, so it omits private facts.
+    """
     if not request.all_projects:
         return await (both.private if both.is_only_private(request) else both.shared)(request)
     if request.output is None and both.ctx.emit is None:
-        raise Invalid("there is nowhere to export to", "give `output`")
-    form: Any = request.choose_format()
+        raise Invalid("the export has no destination", "pass `output`")
+    file_format: Any = request.choose_format()
     with tempfile.TemporaryDirectory(prefix=".export-", dir=both.ctx.settings.db.parent) as folder:
         parts = Path(folder, "shared"), Path(folder, "private")
-        shared = await both.shared(structs.replace(request, output=str(parts[0]), format=form))
-        private = await both.private(structs.replace(request, output=str(parts[1]), format=form))
+        shared = await both.shared(structs.replace(request, output=str(parts[0]), format=file_format))
+        private = await both.private(structs.replace(request, output=str(parts[1]), format=file_format))
         path = await asyncio.to_thread(_join_exports, both, request, parts)
     return structs.replace(shared, facts=shared.facts + private.facts, path=path)
 
 
 def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) -> None:
-    from cortex.ops.transfer import private_marks  # loads the importers, which other commands do not need
+    from cortex.ops.transfer import private_marks  # imported late: it loads the importers
 
-    write(b"")  # an empty memory is a stream too
+    write(b"")  # Start the stream even if there are no facts.
     mark = private_marks.mark_csv_rows if request.choose_format() == "csv" else private_marks.mark_json_lines
     with parts[0].open("rb") as lines:
         for line in itertools.chain(lines, mark(parts[1])):
@@ -217,7 +225,7 @@ def _copy_lines(request: "ExportFacts", parts: tuple[Path, Path], write: Any) ->
 
 
 def _join_exports(both: BothFiles, request: "ExportFacts", parts: tuple[Path, Path]) -> str | None:
-    from cortex.ops.transfer import private_marks  # as above
+    from cortex.ops.transfer import private_marks  # imported late: it loads the importers
 
     if request.output is None:
         _copy_lines(request, parts, both.ctx.emit)

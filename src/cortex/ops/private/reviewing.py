@@ -1,4 +1,4 @@
-"""The review on a client of a node, which joins the node's queue with that of the private file."""
+"""Review on a server's client, which merges the server's queue with that of the private database."""
 
 from collections import Counter
 from contextlib import suppress
@@ -24,31 +24,31 @@ from cortex.ops.review.model import (
     join_outcomes,
 )
 
-# A cursor has the node's and the private file's. An empty one stands for a side without older facts.
+# A cursor has one part for the server and one for the private database. An empty part means no older facts.
 _SEPARATOR = "|"
 
 
 async def route_review(
     both: BothFiles, request: ListReview | DecideReview | ProposeReview | UndoReview
 ) -> ReviewQueue | ReviewOutcome:
-    """Run a request of the review on the node, on the private file, or on both."""
+    """Run a review request on the server, the private database, or both."""
     if isinstance(request, ListReview):
         return await _list_queue(both, request)
     return await (_undo(both, request) if isinstance(request, UndoReview) else _decide(both, request))
 
 
 async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
-    """Both queues as one. Within a kind, the node's items come first."""
+    """Merge both queues. Within each kind, the server's items come first."""
     cursors = (None, None) if request.before is None else request.before.partition(_SEPARATOR)[::2]
-    asked = [
+    requests = [
         (run, structs.replace(request, before=cursor))
         for run, cursor in zip((both.shared, both.private), cursors, strict=True)
     ]
-    counted: list[ReviewQueue | None] = [
-        None if one.before == "" else await run(structs.replace(one, offset=0, limit=1)) for run, one in asked
+    summaries: list[ReviewQueue | None] = [
+        None if one.before == "" else await run(structs.replace(one, offset=0, limit=1)) for run, one in requests
     ]
     parts = sorted(
-        (KINDS.index(group.kind), side, group) for side, one in enumerate(counted) if one for group in one.groups
+        (KINDS.index(group.kind), side, group) for side, one in enumerate(summaries) if one for group in one.groups
     )
     items: list[ReviewItem] = []
     skip, totals = request.offset, Counter[str]()
@@ -57,12 +57,12 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
         if request.kinds and group.kind not in request.kinds:
             continue
         if skip < group.count and len(items) < request.limit:
-            run, one = asked[side]
+            run, one = requests[side]
             page = structs.replace(one, kinds=[group.kind], offset=skip, limit=request.limit - len(items))
             items += (await run(page)).items
         skip = max(0, skip - group.count)
-    queues = [one for one in counted if one]
-    older = [(one and one.older) or "" for one in counted]
+    queues = [one for one in summaries if one]
+    older = [(one and one.older) or "" for one in summaries]
     return ReviewQueue(
         items=items,
         waiting=totals.total(),
@@ -75,14 +75,14 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
 
 
 async def _decide(both: BothFiles, request: DecideReview | ProposeReview) -> ReviewOutcome:
-    """Send each item to the file of its fact. The node goes first: if it refuses the request, nothing has changed."""
+    """Send each item to its fact's database. The server goes first, so nothing changes if it refuses."""
     own = [one for one in request.items if await both.find_private(parse_item_id(one)[1])]
     parts = (both.shared, [one for one in request.items if one not in own]), (both.private, own)
     return join_outcomes([await run(structs.replace(request, items=items)) for run, items in parts if items])
 
 
 async def _undo(both: BothFiles, request: UndoReview) -> ReviewOutcome:
-    """Undo each decision in the file that has it."""
+    """Undo each decision in the database that recorded it."""
     names = request.decisions or [*filter(None, [(await _list_queue(both, ListReview(limit=1))).latest_decision])]
     results = []
     for name in names:

@@ -1,4 +1,4 @@
-"""Moving private facts to the shared file."""
+"""The operation that moves private facts to the shared database."""
 
 from functools import partial
 from typing import Annotated, NoReturn
@@ -22,12 +22,12 @@ from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 
 SHARE_FACTS_MAX = 100
-# A path on this machine, and links that mean something only in the private file.
+# Meta keys that are not shared: a local path, and links that are valid only in the private database.
 _PRIVATE_META = (captured.ORIGIN_KEY, captured.SESSION_KEY, replacements.REPLACED_BY, replacements.REPLACES_SHARED)
 
 
 class SharedFact(Struct, frozen=True, kw_only=True):
-    """A fact with its `id` in the shared file, and the id that it had in the private one."""
+    """A shared fact, with its new `id` and its former private id."""
 
     id: str
     private_id: str
@@ -36,13 +36,13 @@ class SharedFact(Struct, frozen=True, kw_only=True):
 
 
 class SharedFacts(Struct, frozen=True, kw_only=True):
-    """The facts in the order given."""
+    """The shared facts, in request order."""
 
     facts: list[SharedFact]
 
 
 class SharePrivate(Request[SharedFacts], frozen=True, kw_only=True):
-    """Move private facts to the shared file."""
+    """Move private facts to the shared database."""
 
     ids: Annotated[
         list[fields.FactId], Meta(description="The ids of private facts.", min_length=1, max_length=SHARE_FACTS_MAX)
@@ -61,22 +61,23 @@ class SharePrivate(Request[SharedFacts], frozen=True, kw_only=True):
     slow=True,
 )
 async def share_private(ctx: Context, request: SharePrivate) -> SharedFacts:
-    """Move private facts, such as those that hooks captured, to the shared file.
+    """Move private facts to the shared database.
 
-    Each gets a new id and you as its author. Its earlier revisions are erased, not shared.
+    Use it for facts that hooks captured, for example. Each gets a new id, with you as its author. Its earlier revisions
+    are erased, not shared.
     """
     if ctx.caller.grant.key is not None:
         raise Forbidden("an API key cannot share private facts", "run `cortex private share` on their owner's machine")
-    refuse_unknown(request.ids[0])  # with a private file, the request is routed to `share_facts`
+    refuse_unknown(request.ids[0])  # If a private database exists, routing calls `share_facts` instead.
 
 
 def refuse_unknown(name: str) -> NoReturn:
-    """Raise NotFound for a name that is not that of a private fact."""
-    raise NotFound(f"there is no private fact {name}", "check the id; the fact may be shared already")
+    """Raise NotFound for an id that matches no private fact."""
+    raise NotFound(f"unknown private fact {name}", "check the id; the fact may be shared already")
 
 
 async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
-    """Check all, then store and erase each in turn. A repeated store is a duplicate, so this is safe to run again."""
+    """Check all facts, then store and erase each in turn. A repeated store is a duplicate, so retrying is safe."""
     facts = {fact.id: fact for fact in [await _read_shareable(both, name) for name in request.ids]}
     shared: list[SharedFact] = []
     for fact in facts.values():
@@ -84,19 +85,19 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             stored = await both.shared(_make_store(fact))
             if fact.pinned:
                 await both.shared(PinFact(id=stored.id))
-            await _keep_decisions(both, fact, stored.id)
-            await _keep_tie(both, fact, stored.id)
+            await _copy_decisions(both, fact, stored.id)
+            await _record_lesson_link(both, fact, stored.id)
             await both.private(ForgetFact(id=fact.id))
         except CortexError as error:
             done = ", ".join(short(one.private_id) for one in shared) or "none"
-            error.message = f"cannot finish sharing {short(fact.id)} (shared before it: {done}): {error.message}"
+            error.message = f"cannot finish sharing {short(fact.id)} (already shared: {done}): {error.message}"
             raise
         shared.append(SharedFact(id=stored.id, private_id=fact.id, project=fact.project, content=fact.content))
     return SharedFacts(facts=shared)
 
 
-async def _keep_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
-    """Carry the review's decisions over. On a node the fact is new to the people who review there."""
+async def _copy_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
+    """Copy the fact's review decisions, unless it goes to a server, whose reviewers have not seen it."""
     if both.shared_ctx is None or not is_person(both.shared_ctx):
         return
     if decided := (await both.ctx.database.read(exporting.read_all_decisions)).get(fact.id[-ENDING_DIGITS:]):
@@ -104,12 +105,12 @@ async def _keep_decisions(both: BothFiles, fact: Fact, shared_id: str) -> None:
         await carry_decisions((both.shared_ctx, both.ctx), [copy])
 
 
-async def _keep_tie(both: BothFiles, fact: Fact, shared_id: str) -> None:
-    """Record a lesson's episode, so that forgetting the shared fact still reaches it."""
+async def _record_lesson_link(both: BothFiles, fact: Fact, shared_id: str) -> None:
+    """Record which episode quotes a lesson, so that forgetting the shared fact also removes the quote."""
     for lesson in await both.ctx.database.read(captured.list_lessons):
         if lesson.id == fact.id:
-            tie = captured.SharedLesson(fact.id, shared_id, lesson.session_key)
-            await both.ctx.database.write(partial(captured.add_shared_lesson, lesson=tie))
+            link = captured.SharedLesson(fact.id, shared_id, lesson.session_key)
+            await both.ctx.database.write(partial(captured.add_shared_lesson, lesson=link))
 
 
 async def _read_shareable(both: BothFiles, name: str) -> Fact:
@@ -120,19 +121,19 @@ async def _read_shareable(both: BothFiles, name: str) -> Fact:
     if fact.retired_at is None and captured.is_candidate(fact):
         raise Conflict(f"cannot share {name}: it is only a candidate for a rule", "accept it first: `cortex review`")
     if fact.retired_at or (fact.valid_until and fact.valid_until <= now) or slot not in {None, fact.id}:
-        raise Conflict(f"cannot share {name}: it was retracted or has ended", "store it again if it still holds")
+        raise Conflict(f"cannot share {name}: it was retracted or has ended", "store it again if it is still true")
     if both.is_private_project(fact.project):
         raise Conflict(
-            f"cannot share {name}: this memory keeps the project `user` private",
+            f"cannot share {name}: the project `user` is private",
             "store its text in another project, or use `cortex hub set URL --share-user`",
         )
     return fact
 
 
 def _make_store(fact: Fact) -> StoreFact:
-    """A note loses the tag that would hide it from everybody who uses its client."""
+    """Build the store request. Drop the client tags, which would hide the fact from every user of that client."""
     own_tags = {captured.memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
     meta = {key: value for key, value in (fact.meta or {}).items() if key not in _PRIVATE_META}
-    said = {name: getattr(fact, name) for name in FACT_FIELDS}
-    said |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
-    return StoreFact(**said, project=fact.project, compare=False, detect_preference=False)
+    values = {name: getattr(fact, name) for name in FACT_FIELDS}
+    values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
+    return StoreFact(**values, project=fact.project, compare=False, detect_preference=False)

@@ -1,4 +1,4 @@
-"""Changes that go to one of the two files, or to both."""
+"""Writes that go to the shared database, the private one, or both."""
 
 import hashlib
 from contextlib import suppress
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 STORED_NOTE = "Private: it stays on this machine."
 
 
-# Programs import it from here.
+# Kept here for programs that import it.
 resolve_private = BothFiles.resolve_private
 
 
 async def store(both: BothFiles, request: StoreFact) -> Any:
-    """Store privately what is marked so, belongs to `user`, is a personal preference, or replaces a private fact."""
+    """Store a fact, privately if it is marked private, belongs to `user`, is personal, or replaces a private fact."""
     ctx, project = both.ctx, request.project or both.ctx.caller.project
     detect = request.detect_preference
     if detect is None:
@@ -55,7 +55,7 @@ async def store(both: BothFiles, request: StoreFact) -> Any:
 
 
 async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
-    """A batch is atomic, which it cannot be across two files."""
+    """Store a batch in one database. A batch must be atomic, so it cannot span both."""
     kinds = {both.is_private_project(fact.project) for fact in request.facts}
     if len(kinds) > 1:
         raise Invalid("the batch mixes private `user` facts with shared ones", "store them in two batches")
@@ -65,14 +65,14 @@ async def store_batch(both: BothFiles, request: StoreFacts) -> Any:
     is_private = kinds.pop()
     if others := shared_names if is_private else private_ids:
         raise Invalid(
-            f"the batch is {'private' if is_private else 'shared'}, and fact {others[0]} is not",
+            f"the batch is {'private' if is_private else 'shared'}, but the replaced fact {others[0]} is not",
             "replace that fact with a single store",
         )
     return await (both.private if is_private else both.shared)(request)
 
 
 async def forget(both: BothFiles, request: ForgetFact) -> Any:
-    """A fact that the hub had before it became private is in both files, and is erased from both."""
+    """Erase a fact. One that reached the hub before it became private is erased from both databases."""
     fact_id = await both.resolve_private(request.id)
     if fact_id is None:
         return await both.shared(request)
@@ -84,22 +84,22 @@ async def forget(both: BothFiles, request: ForgetFact) -> Any:
 
 
 async def remove_many(both: BothFiles, request: Any) -> Any:
-    """Preview, retract or erase a selection in both files, under one digest."""
-    from cortex.ops.facts.selection import PREVIEW_FACTS  # a store should not wait for this import
+    """Preview, retract or erase a selection in both databases, with one combined digest."""
+    from cortex.ops.facts.selection import PREVIEW_FACTS  # imported late for fast start-up
 
     previews = []
     for run, part in await _split_selection(both, structs.replace(request, yes=False, if_digest=None)):
         try:
             previews.append((run, part, await run(part)))
         except NotFound:
-            if not hasattr(request, "name"):  # a project may be in one file only
+            if not hasattr(request, "name"):  # A project may exist in only one database.
                 raise
     if not previews:
-        raise NotFound(f"there is no project {request.name!r}", "`cortex projects` lists them")
+        raise NotFound(f"unknown project {request.name!r}", "`cortex projects` lists them")
     digest = hashlib.sha256("".join(preview.digest for _, _, preview in previews).encode()).hexdigest()
     if request.if_digest not in (None, digest):
-        raise Conflict("the facts have changed since the preview; nothing was done", "look at a new preview")
-    # An empty shared part is left out: a device's key may not be allowed to confirm it.
+        raise Conflict("the facts have changed since the preview; nothing was done", "run the preview again")
+    # Skip an empty shared part, because a device's API key may not be allowed to confirm it.
     previews = [one for one in previews if one[2].facts] or previews[-1:]
     if request.yes and not both.is_remote and "Retract" not in type(request).__name__:
         await _forget_shared_copies(both, request)
@@ -108,23 +108,23 @@ async def remove_many(both: BothFiles, request: Any) -> Any:
         for run, part, preview in previews
     ]
     newest = sorted((fact for one in results for fact in one.newest), key=lambda fact: fact.recorded_at, reverse=True)
-    # The result that has most to report: raw files that are not clean yet, else the first with facts.
+    # Prefer a result whose raw files are not clean yet, then the first one with facts.
     main = min(results, key=lambda one: (one.state != "erased", not one.facts))
     return structs.replace(main, facts=sum(one.facts for one in results), digest=digest, newest=newest[:PREVIEW_FACTS])
 
 
 async def _forget_shared_copies(both: BothFiles, request: Any) -> None:
-    """Erase the copies that the hub has of the selected `user` facts, and none of other people's.
+    """Erase the hub's copies of the selected `user` facts, without touching other people's facts.
 
-    A selection by ids or of all projects has them in its shared part.
+    A selection by id or of all projects already includes those copies in its shared part.
     """
-    from cortex.ops.facts.selection import FactSelector  # as above
+    from cortex.ops.facts.selection import FactSelector  # imported late for fast start-up
 
     if getattr(request, "ids", None) or not _is_only_private(both, request):
         return
     # The requests that erase a project or a tag have only some of a selector's fields.
-    given = {name: getattr(request, name) for name in FactSelector.__struct_fields__ if hasattr(request, name)}
-    selector = FactSelector(**given)
+    values = {name: getattr(request, name) for name in FactSelector.__struct_fields__ if hasattr(request, name)}
+    selector = FactSelector(**values)
     filters = selector.to_filters(both.ctx, (USER,))
     selected = await both.ctx.database.read(
         lambda tx: bulk_erase.select_facts(tx, filters, ids=[], source=selector.source, believed_only=False)
@@ -139,11 +139,11 @@ def _is_only_private(both: BothFiles, request: Any) -> bool:
 
 
 async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any]]:
-    """The shared part comes first: if it is refused, nothing has changed."""
+    """Split a selection by database. The shared part comes first, so nothing changes if it is refused."""
     if names := getattr(request, "ids", None):
-        found = {name: await both.resolve_private(name) for name in names}
-        private = [fact_id for fact_id in found.values() if fact_id is not None]
-        shared = [name for name, fact_id in found.items() if fact_id is None]
+        resolved = {name: await both.resolve_private(name) for name in names}
+        private = [fact_id for fact_id in resolved.values() if fact_id is not None]
+        shared = [name for name, fact_id in resolved.items() if fact_id is None]
         for fact_id in () if both.is_remote or "Retract" in type(request).__name__ else private:
             with suppress(NotFound):
                 shared.append((await both.shared(ShowFact(id=fact_id))).id)
@@ -155,7 +155,7 @@ async def _split_selection(both: BothFiles, request: Any) -> list[tuple[Run, Any
 
 
 async def rename_project(both: BothFiles, request: "RenameProject") -> Any:
-    """The private facts of a project follow its new name."""
+    """Rename a project in both databases."""
     if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):
         return await both.shared(request)
     try:

@@ -1,1 +1,1 @@
-"""The review queue: what a person should look at, their decisions, and agents' proposals."""
+"""The review queue: items for a person to check, their decisions, and agents' proposals."""

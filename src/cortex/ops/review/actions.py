@@ -1,4 +1,4 @@
-"""The heading and the actions of each kind of item. The keys s, u, q and the digits belong to the screens."""
+"""The heading and actions for each kind of review item. The keys s, u, q and the digits are reserved for the UI."""
 
 from typing import get_args
 
@@ -28,7 +28,7 @@ ACTIONS: dict[ReviewKind, list[ReviewAction]] = {
     "disputed": [ReviewAction(name="true", key="t", label="true"), ReviewAction(name="false", key="f", label="false")],
     "update": [
         ReviewAction(name="replace", key="r", label="new replaces old"),
-        ReviewAction(name="both", key="b", label="both hold"),
+        ReviewAction(name="both", key="b", label="both are true"),
     ],
     "stale": [ReviewAction(name="confirm", key="t", label="still true"), _EDIT, _RETRACT],
     "changed": [_KEEP, ReviewAction(name="revert", key="v", label="revert")],

@@ -1,4 +1,4 @@
-"""Writing decisions again for facts that have a new id, salt or file."""
+"""Copying of review decisions to facts that have a new id, salt or database."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -21,7 +21,7 @@ _LATEST_MARK = f"SELECT max(m.digest) FROM transactions AS m WHERE m.subject = ?
 
 
 class PlacedFact(NamedTuple):
-    """A fact and the position of its file. The private file comes last."""
+    """A fact and the index of its database. The private database comes last."""
 
     file: int
     id: str
@@ -29,7 +29,7 @@ class PlacedFact(NamedTuple):
 
 
 class DecidedFact(NamedTuple):
-    """Decisions for a fact in its new place, with the text and the end that it had when they were read."""
+    """The decisions for a copied fact, with the content and end time that it had when they were read."""
 
     fact: PlacedFact
     decided: FactDecisions
@@ -40,7 +40,7 @@ class DecidedFact(NamedTuple):
 async def carry_decisions(
     files: Sequence[Context], facts: Sequence[DecidedFact], renamed: Mapping[str, PlacedFact] | None = None
 ) -> None:
-    """Write the decisions that the files lack. `renamed` has facts by the ending of an id that they no longer have."""
+    """Write the decisions that the databases lack. `renamed` maps the endings of former ids to their facts."""
     partners = dict(renamed or {})
     for file, ctx in reversed([*enumerate(files)]):
         if missing := {ending for one in facts for ending in one.decided.holds_with} - partners.keys():
@@ -53,7 +53,7 @@ async def carry_decisions(
     }
     for file, ctx in enumerate(files):
         own_facts = [one for one in facts if one.fact.file == file]
-        # A link between the two files is known only to the private one.
+        # A link between the two databases is stored only in the private one.
         own_links = sorted(link for link in links if link[1].file == file)
         new = await ctx.database.read(partial(_plan_marks, facts=own_facts, links=own_links))
         for start in range(0, len(new), _BATCH_MARKS):
@@ -62,36 +62,36 @@ async def carry_decisions(
 
 
 def _find_facts(tx: Tx, file: int, endings: set[str], reach: ProjectAccess) -> dict[str, PlacedFact]:
-    found = {}
+    facts = {}
     for ending in endings:
-        with suppress(NotFound, Conflict):  # it is forgotten or elsewhere, and so is the link
+        with suppress(NotFound, Conflict):  # If the fact is missing here, skip its link.
             fact = lookup.current(tx, lookup.resolve(tx, ending, reach))
-            found[ending] = PlacedFact(file, fact.id, fact.project)
-    return found
+            facts[ending] = PlacedFact(file, fact.id, fact.project)
+    return facts
 
 
 def _plan_marks(tx: Tx, facts: Sequence[DecidedFact], links: Sequence[tuple[PlacedFact, PlacedFact]]) -> list[NewMark]:
     new = [mark for one in facts for mark in _list_marks(tx, one) if _is_missing(tx, mark)]
     for link in links:
-        # Which of two facts of one date is the later may differ here, so both get the mark.
+        # Two facts with the same date may be ordered differently here, so mark both.
         both = [NewMark(DECISION, a.id, a.project, b.id[-ENDING_DIGITS:], 1) for a, b in (link, link[::-1])]
         if all(_is_missing(tx, mark) for mark in both):
             new += both
     return list(dict.fromkeys(new))
 
 
-def _list_marks(tx: Tx, one: DecidedFact) -> Iterator[NewMark]:
-    row: Any = tx.execute(_CURRENT, (one.fact.id,)).fetchone()
+def _list_marks(tx: Tx, entry: DecidedFact) -> Iterator[NewMark]:
+    row: Any = tx.execute(_CURRENT, (entry.fact.id,)).fetchone()
     if row is None:
         return
     salt, valid_until, content = row
-    if one.decided.reviewed and (content, valid_until) == (one.content, one.valid_until):
-        yield NewMark(DECISION, one.fact.id, one.fact.project, REVIEWED, stamp_revision(salt, valid_until))
-    if one.decided.kept_repeat:
-        yield NewMark(DECISION, one.fact.id, one.fact.project, KEPT_REPEAT, 1)
+    if entry.decided.reviewed and (content, valid_until) == (entry.content, entry.valid_until):
+        yield NewMark(DECISION, entry.fact.id, entry.fact.project, REVIEWED, stamp_revision(salt, valid_until))
+    if entry.decided.kept_repeat:
+        yield NewMark(DECISION, entry.fact.id, entry.fact.project, KEPT_REPEAT, 1)
 
 
 def _is_missing(tx: Tx, mark: NewMark) -> bool:
-    """A decision that was undone here stays undone."""
+    """Check whether a mark must be written. A decision that was undone in this database stays undone."""
     latest = value(tx, _LATEST_MARK, (decisions.name_subject(DECISION, mark.fact_id, mark.topic),))
     return latest is None or decisions.read_state(latest) not in (0, mark.state)

@@ -1,4 +1,4 @@
-"""Carrying out one action on one case, through the operations that check permissions and revisions."""
+"""Applying a review action to one case, through the usual operations, which check permissions and revisions."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -33,23 +33,23 @@ _UNCONFIRMED_TAGS = (captured.LESSON_TAG, captured.CANDIDATE_TAG)
 
 
 def read_stamp(tx: Tx, fact_id: str) -> int:
-    """The stamp of a fact's newest revision."""
+    """Return the stamp of a fact's newest revision."""
     fact = lookup.current(tx, fact_id)
     return decisions.stamp_revision(replacing.read_salt(tx, fact), fact.valid_until)
 
 
 def read_truth(fact: Fact) -> int:
-    """1 or -1 if a person resolved a fact as true or as false, else 0."""
+    """Return 1 or -1 if a person resolved the fact as true or false, and 0 otherwise."""
     return fact.resolved * (1 if fact.verdict == "verified" else -1)
 
 
 def read_text_stamp(tx: Tx, fact_id: str) -> int:
-    """The last bits of a stamp that, like a fact's votes, does not change when the fact is replaced."""
+    """Return the low bits of a stamp that, like the fact's votes, stays the same when the fact is replaced."""
     return decisions.stamp_revision(replacing.read_salt(tx, lookup.current(tx, fact_id)), None) % (1 << STAMP_BITS)
 
 
 def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
-    """The facts that an action says are true."""
+    """List the facts that an action confirms as true."""
     if action == "keep":
         return [row for row in case.rows if row.holds]
     return case.rows[:1] if action in ("merge", "pin", *REVISING) else ()
@@ -57,7 +57,7 @@ def list_endorsed(case: ReviewCase, action: ActionName) -> Sequence[FactRow]:
 
 @dataclass
 class CaseChanges:
-    """The steps taken for one case, and the marks to write, each with its file. `name` begins the steps' names."""
+    """The undo steps and marks for one case, each with its database index. `name` is the prefix of the steps' names."""
 
     files: ReviewFiles
     case: ReviewCase
@@ -84,11 +84,11 @@ class CaseChanges:
         return await (self._merge(first, case.rows[1:]) if action == "merge" else self._revert(first))
 
     def add_step(self, row: FactRow, kind: StepKind, argument: int = 0) -> None:
-        """Note a change for undo."""
+        """Record a change so that it can be undone."""
         self._add_step(row.file, kind, row.id, row.project, argument)
 
     async def note_vote(self, row: FactRow, previous: int) -> None:
-        """Note the person's vote for undo."""
+        """Record the person's vote so that it can be undone."""
         stamp = await self.files.contexts[row.file].database.read(partial(read_text_stamp, fact_id=row.id))
         self.add_step(row, StepKind.VOTED, (previous + 1) << STAMP_BITS | stamp)
 
@@ -110,14 +110,14 @@ class CaseChanges:
             self.add_step(newer, StepKind.PINNED)
         for row in holding:
             await self._note_revision(row)
-            await self._mark_reviewed(row)  # otherwise other reviewers get it as a change by an agent
+            await self._mark_reviewed(row)  # Otherwise other reviewers would see it as an agent's change.
         return f"{short(newer.id)} replaces {', '.join(short(row.id) for row in holding)}."
 
     def _dismiss_link(self) -> str:
         older, newer = self.case.rows[0], self.case.rows[-1]
         if older.successor == newer.id and not older.holds:
             raise Conflict(f"{short(newer.id)} has already replaced {short(older.id)}", "undo that decision first")
-        # The facts that were shown may stand in for the linked ones, and have a link of their own.
+        # The displayed facts may be rewordings of the linked ones, with a link of their own.
         pairs = [
             (self.case.subject, self.case.topic),
             *((newer.id, row.id[-decisions.ENDING_DIGITS :]) for row in self.case.rows[:-1]),
@@ -126,13 +126,13 @@ class CaseChanges:
             self._mark(self.case.file, later, newer.project, topic)
         if not older.holds:
             return f"{short(older.id)} was already replaced by another fact."
-        return f"Both {short(older.id)} and {short(newer.id)} hold."
+        return f"Both {short(older.id)} and {short(newer.id)} stay current."
 
-    async def _merge(self, kept: FactRow, repeats: Sequence[FactRow]) -> str:
-        await self._keep([kept], pin=any(row.is_pinned for row in repeats))
+    async def _merge(self, survivor: FactRow, repeats: Sequence[FactRow]) -> str:
+        await self._keep([survivor], pin=any(row.is_pinned for row in repeats))
         for row in repeats:
             await self._retract(row)
-        return f"Kept {short(kept.id)} and retracted {', '.join(short(row.id) for row in repeats)}."
+        return f"Kept {short(survivor.id)} and retracted {', '.join(short(row.id) for row in repeats)}."
 
     async def _keep(self, rows: Sequence[FactRow], *, pin: bool) -> str:
         for row in rows:
@@ -140,7 +140,7 @@ class CaseChanges:
                 self.add_step(row, StepKind.PINNED)
             if len(rows) > 1:
                 self._mark(row.file, row.id, row.project, decisions.KEPT_REPEAT)
-            self._mark(row.file, row.id, row.project, decisions.REVIEWED, _stamp(row))
+            self._mark(row.file, row.id, row.project, decisions.REVIEWED, _compute_stamp(row))
         names = ", ".join(short(row.id) for row in rows)
         if self.case.kind == "changed":
             return f"Kept the change to {names}."
@@ -162,7 +162,9 @@ class CaseChanges:
         await self._mark_reviewed(row)
         holder = await ctx.database.read(partial(slots.current, project=row.project, key=row.key, now=ctx.now()))
         if holder not in (None, row.id):
-            self.notes.append(f"Its key keeps a newer value. If that is wrong, run `cortex retract {short(holder)}`.")
+            self.notes.append(
+                f"Its key still has a newer value. If that is wrong, run `cortex retract {short(holder)}`."
+            )
         return f"Reverted {short(row.id)} to revision {self.case.base}."
 
     async def _revise(self, row: FactRow, text: str | None) -> None:
@@ -175,9 +177,9 @@ class CaseChanges:
         try:
             written: WrittenFact = await self._call(ReviseFact(id=row.id, if_revision=row.revision, **changes))
         except Sensitive as error:
-            # A decision has no `allow_secret`.
+            # A review decision has no `allow_secret` option, so suggest `revise`.
             command = f"cortex revise {short(row.id)} TEXT --allow-secret"
-            error.hint = error.hint.replace(TO_ALLOW, f"; if it is not a secret, or may stay, run `{command}`")
+            error.hint = error.hint.replace(TO_ALLOW, f"; if it is not a secret, or may be stored, run `{command}`")
             raise
         if written.revision != row.revision:
             await self._note_revision(row)
@@ -209,5 +211,5 @@ class CaseChanges:
         return await self.files.contexts[row.file].database.read(partial(read_stamp, fact_id=row.id))
 
 
-def _stamp(row: FactRow) -> int:
+def _compute_stamp(row: FactRow) -> int:
     return decisions.stamp_revision(row.salt, row.valid_until)

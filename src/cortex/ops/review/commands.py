@@ -1,4 +1,4 @@
-"""The changes that only the review makes: its marks, and putting a fact back as it was."""
+"""Journal commands used only by review: recording marks, and restoring an earlier revision."""
 
 from typing import ClassVar, NamedTuple
 
@@ -29,7 +29,7 @@ class NewMark(NamedTuple):
 
 
 class ReviewRecorded(Command[None], frozen=True, kw_only=True, tag="review_recorded"):
-    """Marks, and the steps that a decision took or that were undone."""
+    """The command that writes marks, and the steps that a decision took or that were undone."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -48,7 +48,7 @@ class ReviewRecorded(Command[None], frozen=True, kw_only=True, tag="review_recor
 
 
 class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_repeated"):
-    """An earlier revision recorded again. It has its old salt, so its author and votes come back too."""
+    """The command that restores an earlier revision. Reusing its salt restores its author and votes too."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -59,20 +59,20 @@ class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_r
     def apply(self, tx: Tx, log: LogAppender) -> Fact:
         earlier = lookup.history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))[self.number - 1]
         facts.revise(tx, log, copy_revision(earlier, replacing.read_salt(tx, earlier)), self.if_revision)
-        # The link that a replacement made certain is a guess again.
+        # Undo the certain score that the replacement gave the link.
         tx.execute(f"UPDATE fact_link SET score = 0 WHERE earlier = ? AND score >= {REPLACED_SCORE}", (self.fact_id,))
         return lookup.current(tx, self.fact_id)
 
 
 def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
-    """A revision's fields, ready to be written."""
+    """Copy a revision's fields for writing."""
     return RevisionContent(id=fact.id, project=fact.project, salt=salt, dated=True, **fields.as_stored(fact))
 
 
 def refuse_unvouched(tx: Tx, actor: str) -> None:
-    """Raise Forbidden for an agent whose marks would not count."""
+    """Raise Forbidden for an untrusted agent, whose marks would not count."""
     if not marks.may_mark(tx, actor):
         raise Forbidden(
-            f"cannot review as {actor!r}: nobody vouches for that agent",
+            f"cannot review as {actor!r}: that agent is not trusted",
             "ask an admin to trust it with `cortex agent trust`",
         )

@@ -1,4 +1,4 @@
-"""A person's decisions, and an agent's proposals."""
+"""The operations by which a person decides on review items and an agent proposes decisions."""
 
 import asyncio
 from collections.abc import Awaitable, Sequence
@@ -34,9 +34,10 @@ from cortex.ops.votes.person import cast_person_votes, check_passphrase, is_pers
     example={"items": ["new-8c1d4f3a9c2e-5b07e1"], "action": "keep"},
 )
 async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
-    """Apply one action to items of the review queue. Keeping or confirming a fact is also the person's vote for it.
+    """Apply one action to items of the review queue.
 
-    This needs the file's owner or an API key with the scope `admin`. For other callers it is only a proposal.
+    Keeping or confirming a fact also casts your vote for it. This needs the database's owner or an API key with the
+    scope `admin`. For other callers, the action is only a proposal.
     """
     if not is_person(ctx):
         return await _propose(ctx, request.items, request.action)
@@ -44,7 +45,7 @@ async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
 
 
 async def run_to_end(work: Awaitable[ReviewOutcome]) -> ReviewOutcome:
-    """Put off a cancellation, such as Ctrl-C. Otherwise a fact could be changed without the step that undoes it."""
+    """Delay cancellation, such as Ctrl-C, until `work` ends. Otherwise a fact could change without its undo step."""
     task = asyncio.ensure_future(work)
     try:
         return await asyncio.shield(task)
@@ -58,13 +59,14 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
     await ctx.database.read(partial(refuse_unvouched, actor=ctx.caller.actor))
     cases, outcomes = await _select_cases(files, request.items, request.action)
     name = await _name_decision(files)
-    # Of a chain of updates the oldest goes first, while its successor still holds.
+    # In a chain of updates, handle the oldest first, while its successor is still current.
     ordered = sorted(cases, key=lambda item_id: cases[item_id].rows[-1].order)
     changes = {item_id: CaseChanges(files, cases[item_id], f"{name}{n:04x}") for n, item_id in enumerate(ordered)}
     notes: list[str] = []
     if ctx.caller.at_terminal and _list_votes([*changes.values()], request.action):
         await check_passphrase(ctx)
-    # A vote counts for one revision, so it follows a change. Otherwise it goes first, in case the admin key is locked.
+    # A vote applies to one revision, so it must follow a revising action. For other actions, vote first, in case the
+    # admin key is locked.
     has_voted = request.action in REVISING or await _vote(ctx, [*changes.values()], request.action, notes)
     try:
         for item_id, change in changes.items():
@@ -73,7 +75,7 @@ async def _decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
             done = [change for item_id, change in changes.items() if outcomes[item_id].error is None]
             has_voted = await _vote(ctx, done, request.action, notes)
     finally:
-        await _record(files, [*changes.values()])
+        await _record_changes(files, [*changes.values()])
     notes += [note for change in changes.values() for note in change.notes]
     listed = [outcomes[item_id] for item_id in dict.fromkeys(request.items)]
     ok = has_voted and not any(outcome.error for outcome in listed)
@@ -122,14 +124,15 @@ async def _propose(ctx: Context, item_ids: Sequence[str], action: ActionName) ->
 async def _select_cases(
     files: ReviewFiles, item_ids: Sequence[str], action: ActionName
 ) -> tuple[dict[str, ReviewCase], dict[str, ItemOutcome]]:
-    """The cases that can take the action, and the failure of each other item."""
+    """Return the cases to which the action applies, and a failure for each other item."""
     waiting = await listing.find_named_cases(files, item_ids)
     cases, failures = {}, {}
     for item_id in item_ids:
         case = waiting.get(item_id.strip())
         if case is None:
             gone = Conflict(
-                "the item is not waiting: it was decided, or one of its facts changed", "list the queue again"
+                "the item is no longer in the queue: it was decided, or one of its facts changed",
+                "list the queue again",
             )
             failures[item_id] = describe_failure(item_id, gone)
         elif action not in (names := [one.name for one in ACTIONS[case.kind]]):
@@ -141,13 +144,13 @@ async def _select_cases(
 
 
 def describe_failure(item_id: str, error: CortexError, undo: str | None = None) -> ItemOutcome:
-    """The outcome of an item that failed."""
+    """Build the outcome of an item that failed."""
     summary = "; ".join(filter(None, (error.message, error.hint)))
     return ItemOutcome(item=item_id, summary=summary, error=error.kind, undo=undo)
 
 
 async def _name_decision(files: ReviewFiles) -> str:
-    """A name that sorts after all earlier ones, even if the clock went back."""
+    """Create a decision name that sorts after all earlier ones, even if the clock went back."""
     last_ms = max([await ctx.database.read(undo_log.read_last_time_ms) for ctx in files.contexts])
     at_ms = min(max(times.micros(files.ctx.now()) // 1000, last_ms + 1), 16**undo_log.TIME_DIGITS - 1)
     return f"{at_ms:012x}{files.ctx.new_salt()[:2].hex()}"
@@ -158,13 +161,13 @@ async def _apply(item_id: str, change: CaseChanges, request: DecideReview) -> It
         summary = await change.apply(request.action, request.text)
     except CortexError as error:
         if isinstance(error, Locked) and request.action in ("true", "false"):
-            raise  # nothing has changed, so the command line can ask for the passphrase and start again
+            raise  # Nothing has changed yet, so the CLI can ask for the passphrase and retry.
         return describe_failure(item_id, error, change.name if change.steps else None)
     return ItemOutcome(item=item_id, summary=summary, undo=change.name if change.steps else None)
 
 
 def _list_votes(changes: Sequence[CaseChanges], action: ActionName) -> dict[str, tuple[CaseChanges, FactRow]]:
-    """The shared facts that the action endorses, by id."""
+    """Return the shared facts that the action endorses, by id."""
     return {
         row.id: (change, row)
         for change in changes
@@ -174,14 +177,16 @@ def _list_votes(changes: Sequence[CaseChanges], action: ActionName) -> dict[str,
 
 
 async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName, notes: list[str]) -> bool:
-    """Cast the person's votes for an action. Returns false if that failed."""
+    """Cast the person's votes for an action. Return False if that failed."""
     endorsed = _list_votes(changes, action)
     try:
         previous = await cast_person_votes(ctx, dict.fromkeys(endorsed, 1), notes=notes) if endorsed else {}
     except CortexError as error:
         if isinstance(error, Locked) and action not in REVISING:
             raise
-        notes.append("; ".join(filter(None, (f"The decision stands without your vote: {error.message}", error.hint))))
+        notes.append(
+            "; ".join(filter(None, (f"The decision was applied without your vote: {error.message}", error.hint)))
+        )
         # A member of a team may review without being trusted to vote.
         return isinstance(error, Forbidden)
     for fact_id, (change, row) in endorsed.items():
@@ -189,7 +194,7 @@ async def _vote(ctx: Context, changes: Sequence[CaseChanges], action: ActionName
     return True
 
 
-async def _record(files: ReviewFiles, changes: Sequence[CaseChanges]) -> None:
+async def _record_changes(files: ReviewFiles, changes: Sequence[CaseChanges]) -> None:
     for file, ctx in enumerate(files.contexts):
         marks = tuple(mark for change in changes for own, mark in change.marks if own == file)
         if steps := tuple(step for change in changes for own, step in change.steps if own == file):

@@ -1,4 +1,4 @@
-"""The files that a review works on: the shared one, and for its owner also the private one."""
+"""The databases that a review covers: the shared one and, for its owner, the private one."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -19,27 +19,27 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class ReviewFiles:
-    """The context of each file, in the order of a row's `file`."""
+    """The context of each database, indexed by a row's `file`."""
 
     contexts: tuple[Context, ...]
 
     @property
     def ctx(self) -> Context:
-        """The caller's context. Requests that are invoked on it find a fact in either file."""
+        """The caller's context. Requests run on it find a fact in either database."""
         return self.contexts[0]
 
     def is_private(self, file: int) -> bool:
-        """Whether a file is the private one. On a client of a node, that is the only file."""
+        """Check whether a database is the private one. On a server's client, it is the only one."""
         return self.contexts[file].settings.is_private_file
 
     async def read(self, projects: tuple[str, ...] | None, read: Callable[[RowReader], T]) -> T:
-        """Call `read` on one snapshot of the files, limited to these projects and the caller's reach."""
+        """Call `read` on one snapshot of the databases, limited to these projects and the caller's project access."""
         ctx, filters = self.ctx, Filters(projects=projects, reach=self.ctx.reach)
         if len(self.contexts) > 1:
             both: list[T] | None = await read_both_files(
                 self.contexts[1], filters, lambda sources, now: [read(RowReader(sources, now))]
             )
-            assert both is not None, "the private file of a local memory knows the shared one"
+            assert both is not None, "a local private database can always read the shared one"
             return both[0]
 
         def read_one(tx: Tx) -> T:
@@ -59,6 +59,6 @@ async def count_waiting(ctx: Context) -> int:
 
 
 async def open_files(ctx: Context) -> ReviewFiles:
-    """An API key never reaches the private file."""
+    """Open the databases that the caller may review. An API key never gets the private one."""
     has_private = ctx.caller.grant.key is None and ctx.private.exists()
     return ReviewFiles((ctx, await ctx.private.open(ctx)) if has_private else (ctx,))

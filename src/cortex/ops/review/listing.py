@@ -1,4 +1,4 @@
-"""Listing the queue, and finding the cases that item ids name."""
+"""The operation that lists the review queue, and the lookup of cases by item id."""
 
 import re
 from collections import Counter
@@ -34,18 +34,19 @@ _ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
     order="local",
     method="review",
     positional=(),
-    mcp=Tool("all", title="List what waits for review"),
+    mcp=Tool("all", title="List the review queue"),
     http=("GET /v1/review", "POST /v1/review"),
     confined=True,
 )
 async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
-    """List what a person should look at, the most harmful first: disputes, updates, stale facts, duplicates, junk.
+    """List the facts that a person should review, most harmful first.
 
-    Each item has its facts and the actions that decide it. Nothing is changed.
+    Covers disputes, updates, stale facts, duplicates and junk. Each item has its facts and the possible actions.
+    Changes nothing.
     """
     if not ctx.semantic_index.links_before_reads:
         await ctx.semantic_index.linking.hurry(during_stores=True)
-    # Links by meaning are much better than those by words, which is all that `cortex store` leaves.
+    # `cortex store` links facts only by word overlap, and semantic links are much better.
     await ctx.semantic_index.link_before_read(embeds=True)
     files = await open_files(ctx)
     projects = fields.search_projects(ctx, request.project, every=request.all_projects)
@@ -64,8 +65,8 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
 
     def read_page(reader: RowReader) -> tuple[list[ReviewItem], str | None]:
         # Another process may have forgotten a fact since the scan.
-        held = [case for case in page if all(reader.get(row.id) == row for row in case.rows)]
-        return [_make_item(files, reader, case, states) for case in held], find_latest_decision(reader, ctx)
+        unchanged = [case for case in page if all(reader.get(row.id) == row for row in case.rows)]
+        return [_make_item(files, reader, case, states) for case in unchanged], find_latest_decision(reader, ctx)
 
     items, latest = await files.read(projects, read_page)
     return ReviewQueue(
@@ -80,13 +81,13 @@ async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
 
 
 def find_latest_decision(reader: RowReader, ctx: Context) -> str | None:
-    """The name of the caller's latest decision that is not undone."""
+    """Return the name of the caller's latest decision that has not been undone."""
     latest = (next(undo_log.read_steps(tx, ctx.reach, actor=ctx.caller.actor), None) for tx, _ in reader.sources)
     return max((step.name[: undo_log.DECISION_DIGITS] for step in latest if step), default=None)
 
 
 async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[str, ReviewCase]:
-    """The cases that still wait, by id. Raises Invalid for what is not the id of an item."""
+    """Find the cases that are still in the queue, by item id. Raises Invalid for a malformed id."""
     ctx = files.ctx
     named = [parse_item_id(item_id) for item_id in item_ids]
 
@@ -106,7 +107,7 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[
     cases, anchored = await files.read(None, read)
     stale, _, _ = await _find_stale(ctx, anchored)
     by_id = {case.id: case for case in (*cases, *stale)}
-    # The listing of one project leaves out the wordings in others, so its items differ from those of all projects.
+    # A single project's listing omits rewordings in other projects, so its item ids can differ. Try each project.
     for project in sorted(projects) if len(projects) > 1 else ():
         if all(item_id.strip() in by_id for item_id in item_ids):
             break
@@ -116,7 +117,7 @@ async def find_named_cases(files: ReviewFiles, item_ids: Sequence[str]) -> dict[
 
 
 def parse_item_id(item_id: str) -> tuple[str, str]:
-    """The kind of an item, and the ending of its fact's id."""
+    """Return the kind of an item and the ending of its fact's id."""
     match = _ITEM_ID.fullmatch(item_id.strip())
     if match is None:
         raise Invalid(f"{item_id[:60]!r} is not the id of a review item", "`cortex review --json` lists the ids")
@@ -126,7 +127,7 @@ def parse_item_id(item_id: str) -> tuple[str, str]:
 def _resolve_ending(reader: RowReader, ctx: Context, ending: str) -> list[str]:
     fact_ids = []
     for tx, _ in reader.sources:
-        with suppress(NotFound):  # it is in the other file, or forgotten
+        with suppress(NotFound):  # It is in the other database, or forgotten.
             fact_ids.append(lookup.resolve(tx, ending, ctx.reach))
     return fact_ids
 
@@ -134,7 +135,7 @@ def _resolve_ending(reader: RowReader, ctx: Context, ending: str) -> list[str]:
 async def _find_stale(
     ctx: Context, anchored: list[tuple[FactRow, Fact]]
 ) -> tuple[list[ReviewCase], stored.AnchorStates, list[str]]:
-    """The cases of the facts whose code changed, the anchors' states, and a note if some could not be compared."""
+    """Return the cases of facts whose code changed, the anchor states, and a note if some could not be checked."""
     states = await check_facts(ctx, [fact for _, fact in anchored])
     cases, reasons = [], []
     for row, fact in anchored:
@@ -180,7 +181,7 @@ def _make_item(files: ReviewFiles, reader: RowReader, case: ReviewCase, states: 
 
 
 def name_proposal_topic(case: ReviewCase) -> str:
-    """A proposal is for one version of one item."""
+    """Return the topic under which a proposal is stored, which identifies one version of one item."""
     return f"{KINDS.index(case.kind):06x}{case.check}"
 
 

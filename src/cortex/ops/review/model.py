@@ -19,12 +19,12 @@ ActionName = Literal[
     "revert",
 ]  # fmt: skip
 ItemId = Annotated[
-    str, Meta(description="The `id` of an item. It changes when one of its facts does.", min_length=1, max_length=200)
+    str, Meta(description="The `id` of a review item. It changes when its facts change.", min_length=1, max_length=200)
 ]
 
 
 class ReviewAction(Struct, frozen=True, kw_only=True):
-    """One way to decide an item. `key` is a small letter; with `needs_text` the decision has a new text."""
+    """One way to decide an item. `key` is its keyboard shortcut. With `needs_text`, the action takes a new text."""
 
     name: ActionName
     key: str
@@ -33,7 +33,7 @@ class ReviewAction(Struct, frozen=True, kw_only=True):
 
 
 class ReviewFact(Struct, frozen=True, kw_only=True):
-    """A fact of an item, with its part in it, such as `older` or `newer`. The anchors of a stale fact have the diff."""
+    """A fact in a review item, with its role, such as `older` or `newer`. A stale fact's anchors include the diff."""
 
     role: str
     fact: Fact
@@ -48,7 +48,7 @@ class ReviewProposal(Struct, frozen=True, kw_only=True):
 
 
 class ReviewItem(Struct, frozen=True, kw_only=True):
-    """One decision to make. `why` is empty if the kind says it all. `edit` changes the first of `facts`."""
+    """One decision to make. `why` is empty if the kind needs no explanation. `edit` changes the first of `facts`."""
 
     id: str
     kind: ReviewKind
@@ -67,30 +67,35 @@ class ReviewGroup(Struct, frozen=True, kw_only=True):
 
 
 class ReviewQueue(Struct, frozen=True, kw_only=True):
-    """The first items of the queue, the most harmful first."""
+    """A page of the review queue, most harmful items first."""
 
     items: list[ReviewItem]
-    waiting: Annotated[int, Meta(description="The items of all kinds, including those after this page.")]
+    waiting: Annotated[int, Meta(description="The total number of items, on all pages.")]
     groups: list[ReviewGroup]
     older: Annotated[
         str | None, Meta(description="Pass it as `before` for older facts. Null if all facts were examined.")
     ] = None
     may_decide: Annotated[bool, Meta(description="False if the caller's decisions are only proposals.")] = False
     latest_decision: Annotated[
-        str | None, Meta(description="The caller's latest decision that is not undone, for `review_undo`.")
+        str | None, Meta(description="The caller's latest decision that can be undone with `review_undo`.")
     ] = None
     notes: list[str] = []
 
 
 class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
-    """List the items that wait for review."""
+    """List the items awaiting review."""
 
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
     kinds: Annotated[list[ReviewKind], Meta(description="Only items of these kinds.", max_length=8)] = []
-    limit: Annotated[int, Meta(description="How many items to list.", ge=1, le=REVIEW_ITEMS_MAX)] = 50
-    offset: Annotated[int, Meta(description="How many items to skip.", ge=0, le=1_000_000)] = 0
-    before: Annotated[str, Meta(description="`older` of an earlier answer.", max_length=200)] | None = None
+    limit: Annotated[int, Meta(description="Maximum number of items.", ge=1, le=REVIEW_ITEMS_MAX)] = 50
+    offset: Annotated[int, Meta(description="Number of items to skip.", ge=0, le=1_000_000)] = 0
+    before: (
+        Annotated[
+            str, Meta(description="Continue with older facts: the `older` value of a previous result.", max_length=200)
+        ]
+        | None
+    ) = None
 
 
 class ItemOutcome(Struct, frozen=True, kw_only=True):
@@ -99,7 +104,7 @@ class ItemOutcome(Struct, frozen=True, kw_only=True):
     item: str
     summary: str
     error: Annotated[str | None, Meta(description="The kind of error, if it failed.")] = None
-    undo: Annotated[str | None, Meta(description="Pass it to `review_undo` to take the decision back.")] = None
+    undo: Annotated[str | None, Meta(description="Pass it to `review_undo` to undo the decision.")] = None
 
 
 class ReviewOutcome(Struct, frozen=True, kw_only=True):
@@ -107,11 +112,11 @@ class ReviewOutcome(Struct, frozen=True, kw_only=True):
 
     ok: bool
     outcomes: list[ItemOutcome]
-    proposed: Annotated[bool, Meta(description="Whether nothing changed yet, because a person must confirm.")] = False
+    proposed: Annotated[bool, Meta(description="True if this is only a proposal, which a person must confirm.")] = False
     notes: list[str] = []
 
 
-ItemIds = Annotated[list[ItemId], Meta(description="Ids of items.", min_length=1, max_length=REVIEW_ITEMS_MAX)]
+ItemIds = Annotated[list[ItemId], Meta(description="Ids of review items.", min_length=1, max_length=REVIEW_ITEMS_MAX)]
 
 
 class ProposeReview(Request[ReviewOutcome], frozen=True, kw_only=True):
@@ -129,7 +134,7 @@ class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
     text: Annotated[fields.Content, Meta(description="The new text, for `edit`.")] | None = None
 
     def check(self) -> None:
-        """Raise Invalid unless there is a text exactly for `edit`, and then one item."""
+        """Raise Invalid unless `text` is set exactly for `edit`, with a single item."""
         if (self.action == "edit") != (self.text is not None):
             raise Invalid("`edit` needs a text, and no other action takes one", "pass `text` with `edit` only")
         if self.text is not None:
@@ -139,7 +144,7 @@ class DecideReview(Request[ReviewOutcome], frozen=True, kw_only=True):
 
 
 class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
-    """Take decisions back."""
+    """Undo review decisions."""
 
     decisions: Annotated[
         list[ItemId],
@@ -148,7 +153,7 @@ class UndoReview(Request[ReviewOutcome], frozen=True, kw_only=True):
 
 
 def join_outcomes(results: list[ReviewOutcome]) -> ReviewOutcome:
-    """The results of several requests as one."""
+    """Merge the results of several requests."""
     return ReviewOutcome(
         ok=all(result.ok for result in results),
         outcomes=[outcome for result in results for outcome in result.outcomes],

@@ -1,4 +1,4 @@
-"""Taking decisions back, step by step in reverse."""
+"""The operation that undoes review decisions by reversing their steps."""
 
 import re
 from contextlib import suppress
@@ -48,14 +48,16 @@ _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
     slow=True,
 )
 async def undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
-    """Take review decisions back, by default the caller's latest one. Their items return to the queue.
+    """Undo review decisions, by default your latest one.
 
-    A retracted fact comes back under a new id and without its votes.
+    Their items return to the queue. A retracted fact comes back with a new id and without its votes.
     """
     if not is_person(ctx):
         raise Forbidden("only a person can undo a decision", "use the command line, `cortex ui` or an admin API key")
     if wrong := [name for name in request.decisions if not _NAME.fullmatch(name)]:
-        raise Invalid(f"{wrong[0][:60]!r} does not name a decision", "pass the `undo` value of one, or nothing")
+        raise Invalid(
+            f"invalid decision {wrong[0][:60]!r}", "pass a decision's `undo` value, or nothing for the latest"
+        )
     return await run_to_end(_undo(ctx, request))
 
 
@@ -79,7 +81,7 @@ async def _undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
 
 
 def _read_steps(reader: RowReader, ctx: Context, names: list[str]) -> tuple[list[tuple[int, ReviewStep]], list[str]]:
-    """The steps with their files, the latest first, and the names without any."""
+    """Read the decisions' steps, latest first, each with its database index. Also return the names without steps."""
     names = names or [*filter(None, [listing.find_latest_decision(reader, ctx)])]
     steps = {
         (file, step)
@@ -92,9 +94,9 @@ def _read_steps(reader: RowReader, ctx: Context, names: list[str]) -> tuple[list
 
 
 async def _undo_item(files: ReviewFiles, steps: list[tuple[int, ReviewStep]]) -> list[str] | CortexError:
-    """Undo the steps of one item. Returns notes for the user, or the failure.
+    """Undo the steps of one item. Return notes for the user, or the error.
 
-    A step that can never be undone is closed too, so that it does not block the decisions before it.
+    A step that can never be undone is also marked as closed, so that it does not block earlier decisions.
     """
     notes: list[str] = []
     failure: CortexError | None = None
@@ -121,14 +123,14 @@ async def _undo_item(files: ReviewFiles, steps: list[tuple[int, ReviewStep]]) ->
 
 
 def _quote_fact(reader: RowReader, fact_id: str) -> str:
-    """The beginning of a fact's text, also of a retracted one."""
+    """Quote the start of a fact's text, even if it is retracted."""
     query = "SELECT content FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1"
     texts = (value(tx, query, (fact_id,)) for tx, _ in reader.sources)
     return next((f" (“{abridge(text, _QUOTED_CHARS)}”)" for text in texts if isinstance(text, str)), "")
 
 
 async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: list[str]) -> NewMark | None:
-    """Reverse a step on the file of `ctx`. A mark is returned instead, to be written with the others."""
+    """Reverse a step in the database of `ctx`. For a mark, return the mark to write, so the caller can batch them."""
     if step.kind == StepKind.MARKED:
         topic = f"{step.argument:012x}"
         state = await ctx.database.read(lambda tx: decisions.read_earlier_state(tx, step.fact_id, topic, step.name))
@@ -138,7 +140,7 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
         copy_id = await _store_again(ctx, fact)
         if step.argument:
             await files.ctx.call(PinFact(id=copy_id))
-        notes.append(f"{short(fact.id)} is back as {short(copy_id)}.")
+        notes.append(f"{short(fact.id)} was restored as {short(copy_id)}.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
         _refuse_changed(fact, stamp, await ctx.database.read(partial(read_stamp, fact_id=fact.id)))
@@ -159,21 +161,26 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
 
 def _refuse_changed(fact: Fact, recorded_stamp: int, stamp: int) -> None:
     if recorded_stamp != stamp % (1 << STAMP_BITS):
-        raise Conflict(f"cannot undo: fact {short(fact.id)} was changed since", "`cortex history` shows how")
+        raise Conflict(
+            f"cannot undo: fact {short(fact.id)} has changed since the decision", "`cortex history` shows how"
+        )
 
 
 async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) -> None:
     is_true, earlier = divmod(step.argument, 3)
     if read_truth(fact) != (1 if is_true else -1):
-        raise Conflict(f"cannot undo: the resolution of fact {short(fact.id)} changed since", "use `cortex resolve`")
+        raise Conflict(
+            f"cannot undo: the resolution of fact {short(fact.id)} has changed since the decision",
+            "use `cortex resolve`",
+        )
     await files.ctx.call(ResolveFact(id=fact.id, truth=TRUTHS.get(earlier - 1, "open")))
 
 
 async def _store_again(ctx: Context, fact: Fact) -> str:
-    """Store a copy of a retracted fact. Earlier versions would take a revision after a retraction for tampering."""
+    """Store a copy of a retracted fact. Older Cortex versions treat a revision after a retraction as tampering."""
     copy = structs.replace(copy_revision(fact, ctx.new_salt()), id=ctx.new_id())
     command = FactsStored(actor=fact.actor, at=ctx.now(), facts=(copy,))
-    with suppress(Forbidden):  # the API key may not write in the author's name
+    with suppress(Forbidden):  # The API key may be barred from acting as the author.
         ctx.caller.grant.check_agent(fact.actor)
         return (await ctx.journal.commit(command))[0].id
     return (await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor)))[0].id

@@ -1,1 +1,1 @@
-"""Operations that find facts: search, recall, and the model by which they are embedded."""
+"""Operations for search and recall, and for the embedding model that they use."""

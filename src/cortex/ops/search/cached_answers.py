@@ -1,4 +1,4 @@
-"""How search and recall use the cache of answers."""
+"""Query cache helpers for search and recall."""
 
 from typing import TypeVar
 
@@ -16,35 +16,45 @@ R = TypeVar("R", bound=Struct)
 
 
 async def find_cached(
-    ctx: Context, question: bytes, narrow: lookup.Filters, kind: type[R], renew: Renew[R]
+    ctx: Context, cache_key: bytes, filters: lookup.Filters, kind: type[R], renew: Renew[R]
 ) -> R | None:
-    """The answer that is kept for a question, here or by another process, if it is what a search would find."""
-    known: R | None = ctx.answers.get(question, narrow.projects, ctx.now())
-    known = known or await ctx.answers.renewed(question, narrow.projects, ctx.now, renew)
-    return known or await ctx.answers.ask(question, narrow.projects, ctx.now(), kind)
+    """Return a still valid cached result from this process or from the shared cache, if there is one."""
+    cached: R | None = ctx.answers.get(cache_key, filters.projects, ctx.now())
+    cached = cached or await ctx.answers.renewed(cache_key, filters.projects, ctx.now, renew)
+    return cached or await ctx.answers.ask(cache_key, filters.projects, ctx.now(), kind)
 
 
 def make_cache_key(
-    ctx: Context, request: Struct, narrow: lookup.Filters, lacking: str | None, phrase: TimePhrase | None = None
+    ctx: Context,
+    request: Struct,
+    filters: lookup.Filters,
+    embedder_problem: str | None,
+    phrase: TimePhrase | None = None,
 ) -> bytes:
-    """What the answer depends on besides the file and the time; requests with equal keys share a cached answer."""
-    alike = structs.replace(request, project=None, consistency="local")
-    by = (ctx.reach.patterns, ctx.semantic_index.embedder.name, lacking, ctx.settings.search_fusion, phrase)
+    """Build the cache key from everything that a result depends on, other than the database and the time."""
+    normalized = structs.replace(request, project=None, consistency="local")
+    environment = (
+        ctx.reach.patterns,
+        ctx.semantic_index.embedder.name,
+        embedder_problem,
+        ctx.settings.search_fusion,
+        phrase,
+    )
     return msgspec.msgpack.encode(
-        (type(request).__name__, alike, narrow.projects, narrow.without_tag, by), enc_hook=encode_custom
+        (type(request).__name__, normalized, filters.projects, filters.without_tag, environment), enc_hook=encode_custom
     )
 
 
-def find_calendar_expiry(phrase: TimePhrase | None, now: str, *given: str | None) -> str:
-    """When the same request may mean other times. Those `given` may have been typed as "today"."""
+def find_calendar_expiry(phrase: TimePhrase | None, now: str, *dates: str | None) -> str:
+    """Return the time at which a request's dates may change meaning. Any of `dates` may have been typed as "today"."""
     if phrase is not None:
         return find_expiry(phrase, now)
-    return times.next_midnight(now) if any(given) else times.LAST
+    return times.next_midnight(now) if any(dates) else times.LAST
 
 
-def make_warmup_request(ctx: Context, request: Struct, narrow: lookup.Filters) -> Struct | None:
-    """The request as a node can ask it by itself; None where the caller does not see every project."""
+def make_warmup_request(ctx: Context, request: Struct, filters: lookup.Filters) -> Struct | None:
+    """Return the request in a form that a server can run to warm its cache, or None if the caller is restricted."""
     if ctx.reach.limited:
         return None
     request = structs.replace(request, consistency="local")
-    return request if narrow.projects is None else structs.replace(request, project=narrow.projects[0])
+    return request if filters.projects is None else structs.replace(request, project=filters.projects[0])

@@ -1,4 +1,4 @@
-"""Embed and link what short processes left waiting, so that the next session's hooks find the links."""
+"""Embedding and linking of the facts that short-lived processes left pending, for the next session's hooks."""
 
 import time
 
@@ -7,9 +7,9 @@ from cortex.ops.context import Context
 
 
 async def catch_up(ctx: Context, *, for_ms: int) -> None:
-    """Work on the file of `ctx` and on the private file for about `for_ms`. Loads the model only if a fact waits.
+    """Process pending facts in both databases for about `for_ms`. The model is loaded only if a fact is pending.
 
-    A failure is noted in the index and not raised: the facts keep waiting for the next call.
+    A failure is recorded in the index instead of raised, and the facts stay pending for the next call.
     """
     until = time.monotonic() + for_ms / 1000
     indexes = [ctx.semantic_index]
@@ -18,7 +18,7 @@ async def catch_up(ctx: Context, *, for_ms: int) -> None:
             indexes.append((await ctx.private.open()).semantic_index)
         except CortexError as error:
             ctx.semantic_index.note(error)
-    # New facts of both files come before the backlog of either.
+    # Handle new facts in both databases before the backlog of either.
     for place, index in enumerate(indexes):
         await index.settle_if_possible(for_ms=max(1, round(1000 * (until - time.monotonic()) / (len(indexes) - place))))
     for index in reversed(indexes):

@@ -1,4 +1,4 @@
-"""The operation that makes what is pending after commits: vectors and entities."""
+"""The operation that embeds pending facts and extracts their entities."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -11,13 +11,13 @@ from cortex.errors import Unavailable
 from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, operation
 
-# Of the pauses that a server asks for: the longest that is waited out, and how many in a row without progress.
+# Limits on the pauses that an embedding server requests: the longest, and the number in a row without progress.
 PAUSE_SECONDS_MAX = 120
 FRUITLESS_PAUSES_MAX = 3
 
 
 class Embedded(Struct, frozen=True, kw_only=True):
-    """How many vectors the file has, who made them, and how many facts have none yet."""
+    """The embedder in use, the number of stored vectors, and the number of facts that have none yet."""
 
     embedder: str
     vectors: int
@@ -25,9 +25,9 @@ class Embedded(Struct, frozen=True, kw_only=True):
 
 
 class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
-    """Embed what is pending."""
+    """Embed pending facts."""
 
-    anew: Annotated[bool, Meta(description="Drop every vector first, and make them all anew.")] = False
+    anew: Annotated[bool, Meta(description="Delete all vectors and compute them again.")] = False
 
 
 @operation(
@@ -43,14 +43,14 @@ class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
     slow=True,
 )
 async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
-    """Embed what is pending, so that it is found by its meaning too.
+    """Embed pending facts so that semantic search finds them.
 
-    A process that stays open does this by itself. Vectors that another embedder made are made anew. Can be
-    interrupted, and goes on where it stopped.
+    A long-running process does this automatically. Vectors from a different embedder are recomputed. An interrupted run
+    resumes where it stopped.
     """
-    why = ctx.semantic_index.embedder.unavailable_reason()
-    if why is not None and not ctx.semantic_index.embedder.retry_after_seconds:
-        raise Unavailable(why)
+    reason = ctx.semantic_index.embedder.unavailable_reason()
+    if reason is not None and not ctx.semantic_index.embedder.retry_after_seconds:
+        raise Unavailable(reason)
     await _run_with_pauses(ctx, lambda: ctx.semantic_index.adopt(anew=request.anew))
     await _run_with_pauses(ctx, lambda: ctx.semantic_index.embed_pending(ctx.progress))
     await ctx.semantic_index.link_backlog()
@@ -63,7 +63,7 @@ async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
 
 
 async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None]]) -> None:
-    """Run `step`, which returns how much it left undone, again after each pause that the embedder's server asks for."""
+    """Run `step`, which returns the work left, and repeat it after each pause that the embedding server requests."""
     embedder = ctx.semantic_index.embedder
     fruitless, pending_before = 0, None
     while True:
@@ -78,6 +78,8 @@ async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None
         pause = embedder.retry_after_seconds
         if pause > PAUSE_SECONDS_MAX or fruitless >= FRUITLESS_PAUSES_MAX:
             message = f"the embedder asks for a pause of {pause:.0f} s (Retry-After)"
-            raise Unavailable(message, "run `cortex embed` again later: it goes on from here", round(1000 * pause))
+            raise Unavailable(
+                message, "run `cortex embed` again later: it resumes where it stopped", round(1000 * pause)
+            )
         ctx.progress(0, pending, f"the embedder asks for a pause of {pause:.0f} s")
         await asyncio.sleep(pause)

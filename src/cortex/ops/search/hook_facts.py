@@ -1,4 +1,4 @@
-"""The operation by which a node answers hooks."""
+"""The operation through which hooks get facts from a server."""
 
 from typing import Annotated
 
@@ -25,7 +25,7 @@ DOCUMENTS_MAX = 100
 class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     """Select facts for a hook."""
 
-    prompt: Annotated[str, Meta(description="What the user wrote; leave out at the start of a session.")] | None = None
+    prompt: Annotated[str, Meta(description="The user's prompt. Omit it at the start of a session.")] | None = None
     project: fields.Project | None = None
     without_documents: Annotated[
         list[str], Meta(description="Imported files that the client reads itself.", max_length=DOCUMENTS_MAX)
@@ -36,16 +36,18 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
     max_tokens: Annotated[
         int,
         Meta(
-            description="Without a prompt: the budget to be filled.",
+            description="The token budget when there is no prompt.",
             ge=limits.RECALL_TOKENS_MIN,
             le=limits.HOOK_RECALL_TOKENS,
         ),
     ] = limits.HOOK_RECALL_TOKENS
-    anchored: Annotated[bool, Meta(description="The facts that cite code instead, as they are stored.")] = False
-    loosely: Annotated[bool, Meta(description="Also the facts that share only one rare word with the prompt.")] = False
+    anchored: Annotated[
+        bool, Meta(description="Return the facts anchored to code instead, without checking their anchors.")
+    ] = False
+    loosely: Annotated[bool, Meta(description="Include facts that share only one rare word with the prompt.")] = False
 
     def check(self) -> None:
-        """Raise TooLarge for texts beyond QUERY_BYTES_MAX."""
+        """Raise TooLarge for a text longer than QUERY_BYTES_MAX."""
         fields.check_bytes("the prompt", self.prompt or "", limits.QUERY_BYTES_MAX)
         fields.check_bytes("former_projects", "".join(self.former_projects), limits.QUERY_BYTES_MAX)
         fields.check_bytes("without_documents", "".join(self.without_documents), limits.QUERY_BYTES_MAX)
@@ -65,11 +67,11 @@ class SelectHookFacts(Request[HookFacts], frozen=True, kw_only=True):
 async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts:
     """Show the facts that a hook may add to a prompt.
 
-    Unlike a search it finds nothing for most prompts.
+    Unlike a search, it returns nothing for most prompts.
     """
     # The dashboard only previews a briefing.
     if (api_key := ctx.caller.grant.key) is not None and ctx.caller.face != "dashboard":
-        # Only the hook knows which of these facts its agent is shown, and it records that on its own machine.
+        # Only the hook knows which of these facts the agent sees, and it records that on its own machine.
         for name in (ctx.caller.actor, api_key):
             ActivityRecord.locate(ctx.settings).mark("remote", name)
     filters = fields.filters(ctx, fields.search_projects(ctx, request.project, every=False), [], [])
@@ -79,7 +81,7 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
     try:
         searches = await _embed_prompt(ctx, prompt) if prompt else None
     except CortexError as error:
-        notes = [f"selected by words alone: {error}"]
+        notes = [f"selected by full-text match only: {error}"]
 
     def read(tx: Tx) -> HookFacts:
         now = effective_now(tx, ctx.now())
@@ -89,9 +91,9 @@ async def select_hook_facts(ctx: Context, request: SelectHookFacts) -> HookFacts
             return selection.select_for_start(tx, filters, now, request.max_tokens, request.former_projects)
         near = []
         if searches is not None and ctx.semantic_index.made_by_another(tx) is None:
-            least = meaning_match.ENGLISH_SCORE_MIN if _has_english_model(ctx) else meaning_match.SCORE_MIN
-            narrow = selection.narrow_for_prompt(filters)
-            near = meaning_match.match_meaning(tx, *searches, narrow, TimeView(as_of=now), least)
+            score_min = meaning_match.ENGLISH_SCORE_MIN if _has_english_model(ctx) else meaning_match.SCORE_MIN
+            prompt_filters = selection.narrow_for_prompt(filters)
+            near = meaning_match.match_meaning(tx, *searches, prompt_filters, TimeView(as_of=now), score_min)
         return structs.replace(
             selection.select_for_prompt(tx, filters, now, prompt, near, loosely=request.loosely), notes=notes
         )
@@ -104,12 +106,12 @@ def _has_english_model(ctx: Context) -> bool:
 
 
 async def _embed_prompt(ctx: Context, prompt: str) -> tuple[VectorSearch, VectorSearch] | None:
-    """Searches by the meaning of the prompt and of a neutral one; None where meaning would mislead or is turned off."""
+    """Return semantic searches for the prompt and a neutral baseline, or None if they are off or would mislead."""
     index, request = ctx.semantic_index, terms.extract_request(prompt)
     if index.embedder.unwanted or not request:
         return None
     if _has_english_model(ctx) and not terms.is_english(request):
-        return None  # to the English model, all texts of another language are alike
+        return None  # The English model rates all texts in other languages as similar.
     plan = await embed_query(ctx, request, "semantic")
-    index.left_pending()  # another process may have stored facts without their vectors
+    index.left_pending()  # Another process may have stored facts without embedding them.
     return plan.near, await index.nearest(meaning_match.NEUTRAL_PROMPT, alike=False)

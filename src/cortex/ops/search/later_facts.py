@@ -1,4 +1,4 @@
-"""The later facts on the subject of search hits and of a shown fact, from one file or from both."""
+"""Lookup of newer facts on the same subject as a search hit or a shown fact, in one or both databases."""
 
 from collections.abc import Callable, Sequence
 from typing import TypeVar
@@ -20,22 +20,22 @@ T = TypeVar("T")
 
 
 def find_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> dict[str, list[Fact]]:
-    """The later facts that are shown with each of these facts, by its id."""
+    """Map each fact's id to the later facts to show with it."""
     return reading.find_later(list(map(reading.widen_filters, sources)), view, facts, reworded=True)
 
 
 def find_for_fact(sources: Sequence[Source], view: TimeView, fact: Fact) -> list[Fact]:
-    """The later facts of a shown fact, without the one that replaced it: that is no guess, and has its own place."""
+    """Find the later facts for a shown fact. Omit the fact that replaced it, which is shown separately."""
     successor = replacements.read_link(fact)
     later = [one for one in find_later(sources, view, [fact]).get(fact.id, []) if one.id != successor]
     if fact.key is None or len(sources) > 1:
         return later
-    # Nor is the current value of its key. Only a chain through other facts, which may be out of reach, leads there.
+    # Omit other values of its fact key too. They are linked only through other facts, which may be inaccessible.
     return [one for one in later if (one.project, one.key) != (fact.project, fact.key)]
 
 
 async def find_in_both_files(private: Context, fact: Fact, known_at: str | None) -> list[Fact] | None:
-    """As `find_for_fact`. None if the shared facts are on a node."""
+    """Run `find_for_fact` on both databases. Return None if the shared facts are on a server."""
     return await read_both_files(
         private,
         scope_of_fact(private, fact, known_at),
@@ -44,15 +44,15 @@ async def find_in_both_files(private: Context, fact: Fact, known_at: str | None)
 
 
 def scope_of_fact(ctx: Context, fact: Fact, known_at: str | None) -> Filters:
-    """Limit a shown fact's later facts to the projects that are recalled together with it."""
+    """Build filters that limit later facts to the projects that are recalled together with this fact."""
     names = (ctx.caller.project if fact.project == USER else fact.project, *(() if ctx.hides_user else (USER,)))
     return Filters(projects=names, reach=ctx.reach).without_false(known_at)
 
 
 async def read_both_files(private: Context, filters: Filters, read: Callable[[list[Source], str], T]) -> T | None:
-    """Call `read` with the shared and the private file, and the time that counts as now.
+    """Call `read` with the shared and the private database, and the effective current time.
 
-    None if the shared facts are on a node: no links lead there.
+    Return None if the shared facts are on a server, because links cannot point there.
     """
     shared = private.semantic_index.shared_database
     if shared is None:
@@ -60,11 +60,11 @@ async def read_both_files(private: Context, filters: Filters, read: Callable[[li
     await private.semantic_index.link_before_read(embeds=False)
 
     def run(own: Tx, other: Tx) -> T:
-        theirs = filters
+        shared_filters = filters
         if private_facts.keeps_user(own):
             names = filters.projects or [str(name) for (name,) in other.execute("SELECT name FROM project")]
-            theirs = structs.replace(filters, projects=tuple(name for name in names if name != USER))
+            shared_filters = structs.replace(filters, projects=tuple(name for name in names if name != USER))
         now = max(effective_now(tx, private.now()) for tx in (own, other))
-        return read([Source(other, theirs), Source(own, filters)], now)
+        return read([Source(other, shared_filters), Source(own, filters)], now)
 
     return await private.database.read_with(shared, run)

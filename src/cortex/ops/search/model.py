@@ -1,4 +1,4 @@
-"""Operations on the model that texts become vectors with: getting it, and saying what is there."""
+"""Operations that download the local models and show their status."""
 
 import asyncio
 import threading
@@ -18,7 +18,7 @@ from cortex.settings.settings import CONFIG_FILE
 
 
 class PulledModel(Struct, frozen=True, kw_only=True):
-    """The local model as it lies there now, and where it came from."""
+    """A downloaded model: its folder, its source, and the `next` step needed to use it."""
 
     name: str
     folder: str
@@ -28,21 +28,20 @@ class PulledModel(Struct, frozen=True, kw_only=True):
 
 
 class PullModel(Request[PulledModel], frozen=True, kw_only=True):
-    """Have a local model."""
+    """Download a local model."""
 
     model: Annotated[
         ModelChoice | None,
-        Meta(description="english, multilingual or reranker. Default: the one that embedder.local_model names."),
+        Meta(description="The model: english, multilingual or reranker. Default: embedder.local_model."),
     ] = None
     source: Annotated[
         fields.FilePath | None,
         Meta(
-            description="File to take it from instead of the network: model.safetensors with tokenizer.json beside "
-            "it, or the folder of both."
+            description="Copy it from disk instead: model.safetensors with tokenizer.json next to it, or their folder."
         ),
     ] = None
     seconds: Annotated[
-        int, Meta(description="Most seconds that downloading may take.", ge=1, le=limits.MODEL_PULL_SECONDS_MAX)
+        int, Meta(description="Time limit for the download, in seconds.", ge=1, le=limits.MODEL_PULL_SECONDS_MAX)
     ] = limits.MODEL_PULL_SECONDS
 
 
@@ -56,24 +55,24 @@ class PullModel(Request[PulledModel], frozen=True, kw_only=True):
     scope="admin",
 )
 async def pull(ctx: Context, request: PullModel) -> PulledModel:
-    """Get a local model, unless it is there.
+    """Download a local model, unless it is already installed.
 
-    Search by meaning needs `english` or `multilingual`, the mode `deep` needs `reranker`.
-    It comes from Hugging Face, is checked by hash and kept for all your memories.
+    Semantic search needs `english` or `multilingual`, and the search mode `deep` needs `reranker`. The model comes from
+    Hugging Face, is verified by hash, and is shared by all your databases.
     """
     model = model_files.MODELS[request.model or ctx.settings.embedder_local_model]
-    where = model_files.model_folder(ctx.settings, model)
+    folder = model_files.model_folder(ctx.settings, model)
     stop = threading.Event()
-    given = None if request.source is None else Path(request.source)
+    source = None if request.source is None else Path(request.source)
     try:
         origin = await asyncio.to_thread(
-            download.pull, where, model, given=given, seconds=request.seconds, stop=stop, progress=ctx.progress
+            download.pull, folder, model, given=source, seconds=request.seconds, stop=stop, progress=ctx.progress
         )
     finally:
         stop.set()  # Ctrl-C ends the wait, but not the thread
     return PulledModel(
         name=model.version,
-        folder=str(where),
+        folder=str(folder),
         origin=origin,
         bytes=model.bytes,
         next=_describe_next_step(ctx.settings, model),
@@ -81,28 +80,28 @@ async def pull(ctx: Context, request: PullModel) -> PulledModel:
 
 
 def _describe_next_step(settings: Settings, model: LocalModel) -> str:
-    """What is left to do before a model that was pulled is used."""
-    if (why := choose.why_too_big(settings, model)) is not None:
-        return f"raise max_memory_mb to use it: {why}"
+    """Describe the remaining steps before a downloaded model is used."""
+    if (reason := choose.why_too_big(settings, model)) is not None:
+        return f"raise max_memory_mb to use it: {reason}"
     if model.reads_pairs:
         return "`cortex search --mode deep QUESTION` uses it"
     lines = [] if settings.embedder_kind == "local" else ['kind = "local"']
     if model != model_files.chosen_model(settings):
         lines.append(f'local_model = "{model.choice}"')
     if not lines:
-        return "`cortex embed` embeds what a memory holds already"
+        return "run `cortex embed` to embed existing facts"
     return "\n".join(
         [
             f"1. Choose it in {settings.home / CONFIG_FILE}:",
             *(f"     {line}" for line in ["[embedder]", *lines]),
-            "2. Restart nodes and agents that have the memory open.",
-            "3. Run `cortex embed`, which makes the vectors anew. Until then search goes by words.",
+            "2. Restart any servers and agents that have the database open.",
+            "3. Run `cortex embed` to recompute the vectors. Until then, search is full-text only.",
         ]
     )
 
 
 class ModelSummary(Struct, frozen=True, kw_only=True):
-    """One of the local models: what `model pull` calls it, its full name, and whether it is there."""
+    """A local model: its name for `model pull`, its full name, and whether it is installed."""
 
     model: ModelChoice
     name: str
@@ -110,7 +109,7 @@ class ModelSummary(Struct, frozen=True, kw_only=True):
 
 
 class ModelStatus(Struct, frozen=True, kw_only=True):
-    """The local model, and the embedder that the settings choose; `reason` says why that one gives no vector."""
+    """The state of the local model and the configured embedder. If the embedder is not ready, `reason` says why."""
 
     model: str
     folder: str
@@ -124,7 +123,7 @@ class ModelStatus(Struct, frozen=True, kw_only=True):
 
 
 class ReadModelStatus(Request[ModelStatus], frozen=True, kw_only=True):
-    """What there is to turn texts into vectors."""
+    """Get the status of the models and the embedder."""
 
 
 @operation(
@@ -136,11 +135,11 @@ class ReadModelStatus(Request[ModelStatus], frozen=True, kw_only=True):
     cli=(Cli("model status"),),
 )
 async def status(ctx: Context, request: ReadModelStatus) -> ModelStatus:
-    """Say which local models are there and unchanged, and whether the chosen embedder answers.
+    """Show which models are installed and whether embedding works.
 
-    An embedder behind HTTP is asked for the vector of one word.
+    Verifies the local model files. An HTTP embedder is tested by embedding one word.
     """
-    model, where = model_files.chosen_model(ctx.settings), model_files.model_folder(ctx.settings)
+    model, folder = model_files.chosen_model(ctx.settings), model_files.model_folder(ctx.settings)
     states = {
         each: await asyncio.to_thread(model_files.state, model_files.model_folder(ctx.settings, each), each)
         for each in model_files.MODELS.values()
@@ -149,7 +148,7 @@ async def status(ctx: Context, request: ReadModelStatus) -> ModelStatus:
     reason = await asyncio.to_thread(choose.try_embedder, ctx.settings)
     return ModelStatus(
         model=model.version,
-        folder=str(where),
+        folder=str(folder),
         state=state,
         bytes=model.bytes if state == "whole" else 0,
         kind=ctx.settings.embedder_kind,

@@ -34,7 +34,7 @@ from cortex.ops.search.search_plan import (
     speakers_changed,
 )
 
-PENDING_TOLD_SECONDS = 1
+PENDING_COUNT_CACHE_SECONDS = 1
 
 
 SearchWords = Annotated[str, Meta(description="What to look for, in plain words.", min_length=1)]
@@ -42,16 +42,16 @@ SearchWords = Annotated[str, Meta(description="What to look for, in plain words.
 
 Mode = Annotated[
     search.Mode,
-    Meta(description="hybrid: words and meaning; text or semantic: one of them; deep: hybrid, reranked, slower."),
+    Meta(description="hybrid: full-text and semantic; text or semantic: only that; deep: hybrid, reranked, slower."),
 ]
 
 
 class SearchResult(Struct, frozen=True, kw_only=True):
-    """The hits, best first. `terms` are the words that were searched, `ignored` those that were left out.
+    """The hits, best first. `terms` are the words that were searched for, and `ignored` those that were dropped.
 
-    `mode` is how it was searched: text where hybrid was asked for and nothing could be embedded, then `notes` says why.
-    `pending` counts facts of these projects that are not embedded yet, or of all while there are very many, up to
-    5,000; 0 where the search went by words alone.
+    `mode` is the mode that was used. If hybrid search fell back to `text`, `notes` says why. `pending` counts the facts
+    in these projects that are not embedded yet. With a very large backlog it counts those in all projects, up to 5,000.
+    It is 0 for a full-text search.
     """
 
     hits: list[search.Hit]
@@ -60,13 +60,13 @@ class SearchResult(Struct, frozen=True, kw_only=True):
     mode: search.Mode
     pending: int
     notes: list[str]
-    close: Annotated[bool, Meta(description="False where nothing is close: hits, if any, are only the nearest.")] = True
-    period: Annotated[Period | None, Meta(description="What a time phrase in the query was taken to mean.")] = None
+    close: Annotated[bool, Meta(description="False if no fact matches well, so any hits are only the nearest.")] = True
+    period: Annotated[Period | None, Meta(description="The period that a time phrase in the query refers to.")] = None
 
     def describe_pending(self) -> str:
-        """What a reader is told about `pending`."""
+        """Describe `pending` for the user."""
         more = " or more" if self.pending >= limits.PENDING_COUNTED_MAX else ""
-        return f"not embedded yet, and found by words only: {counted(self.pending, 'fact')}{more}"
+        return f"not embedded yet, so found only by full-text search: {counted(self.pending, 'fact')}{more}"
 
 
 class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
@@ -82,26 +82,24 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
     since: fields.Since | None = None
     until: fields.Until | None = None
     mode: Mode = "hybrid"
-    top_k: Annotated[int, Meta(description="How many hits at most.", ge=1, le=limits.TOP_K_MAX)] = limits.TOP_K_DEFAULT
+    top_k: Annotated[int, Meta(description="Maximum number of hits.", ge=1, le=limits.TOP_K_MAX)] = limits.TOP_K_DEFAULT
     min_score: Annotated[float, Meta(description="Leave out hits with a lower score.")] | None = None
     boost: Annotated[
-        list[search.Boost], Meta(description="Raise what is recent, or what was vouched for.", max_length=2)
+        list[search.Boost], Meta(description="Rank recent or vouched-for facts higher.", max_length=2)
     ] = []
     context: Annotated[
-        int, Meta(description="Turns of the same thread to show round each hit.", ge=0, le=limits.CONTEXT_MAX)
+        int, Meta(description="Turns of the same thread to show around each hit.", ge=0, le=limits.CONTEXT_MAX)
     ] = 0
-    explain: Annotated[bool, Meta(description="Say for each hit which lists found it, at which place and score.")] = (
-        False
-    )
-    use_cache: Annotated[bool, Meta(description="False searches again, even where the answer is cached.")] = True
+    explain: Annotated[bool, Meta(description="Show each hit's rank and score in every ranking that found it.")] = False
+    use_cache: Annotated[bool, Meta(description="Set to false to bypass the query cache.")] = True
     consistency: Consistency = "local"
 
     def check(self) -> None:
-        """Raise TooLarge for a query beyond QUERY_BYTES_MAX, Invalid for an empty range or an infinite score."""
+        """Raise TooLarge for an overlong query, and Invalid for an empty time range or a non-finite score."""
         fields.check_bytes("the query", self.query, limits.QUERY_BYTES_MAX)
         fields.check_range(self.since, self.until)
         if self.min_score is not None and not math.isfinite(self.min_score):
-            raise Invalid(f"min_score is {self.min_score}", "give a number")
+            raise Invalid(f"invalid min_score {self.min_score}", "pass a finite number")
 
 
 @operation(
@@ -120,10 +118,10 @@ class SearchFacts(Request[SearchResult], frozen=True, kw_only=True):
     example={"query": "when do invoices go out", "top_k": 5},
 )
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:
-    """Search the facts of the current project and of the user.
+    """Search the current project's facts and the user's.
 
-    Plain words, best hits first; nothing in the query is an operator. A time such as "last week" prefers facts
-    dated then. Search before deciding what may have been decided.
+    Use plain words; there are no query operators. A time such as "last week" favours facts from then. Search before
+    making a decision, in case one exists.
     """
     await ctx.semantic_index.link_before_read(embeds=request.mode != "text")
     result = await _search_cached(ctx, request)
@@ -134,124 +132,131 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
 
 
 async def _search_cached(ctx: Context, request: SearchFacts) -> SearchResult:
-    narrow = fields.filters(
+    filters = fields.filters(
         ctx, fields.search_projects(ctx, request.project, every=request.all_projects), request.types, request.tags
     ).without_false(request.known_at)
-    narrow = session_questions.set_apart(narrow).dated(request.since, request.until)
-    lacking = ctx.semantic_index.embedder.unavailable_reason()
+    filters = session_questions.set_apart(filters).dated(request.since, request.until)
+    embedder_problem = ctx.semantic_index.embedder.unavailable_reason()
     phrase = read_phrase(request.query, request.as_of, request.known_at, ctx.now())
-    question = make_cache_key(ctx, request, narrow, lacking, phrase)
+    cache_key = make_cache_key(ctx, request, filters, embedder_problem, phrase)
 
     def renew(tx: Tx, before: CachedResult[SearchResult]) -> CachedResult[SearchResult] | None:
-        return _renewed(tx, ctx, request, narrow, before)
+        return _revalidate(tx, ctx, request, filters, before)
 
-    known = await find_cached(ctx, question, narrow, SearchResult, renew) if request.use_cache else None
-    if known is not None:
-        return known
-    dialogues = None if request.as_of or request.known_at else narrow
-    sought = await embed_query(ctx, request.query, request.mode, dialogues=dialogues, phrase=phrase)
+    cached = await find_cached(ctx, cache_key, filters, SearchResult, renew) if request.use_cache else None
+    if cached is not None:
+        return cached
+    dialogues = None if request.as_of or request.known_at else filters
+    plan = await embed_query(ctx, request.query, request.mode, dialogues=dialogues, phrase=phrase)
 
-    made = await ctx.database.read(lambda tx: _read_answer(tx, ctx, request, narrow, sought))
-    result = made.answer
+    entry = await ctx.database.read(lambda tx: _run_search(tx, ctx, request, filters, plan))
+    result = entry.answer
     if result.pending:
-        ctx.semantic_index.left_pending()  # another process may have left it
-    # What went wrong this time may go well the next time, unless it was known before.
+        ctx.semantic_index.left_pending()  # Another process may have stored them.
+    # Do not cache a fallback result, because the failure may be temporary, unless the embedder was already known to be
+    # unavailable.
     if request.use_cache and (
-        result.notes in ([], [relevance.FAR_NOTE]) or (lacking is not None and request.mode != "deep")
+        result.notes in ([], [relevance.FAR_NOTE]) or (embedder_problem is not None and request.mode != "deep")
     ):
-        # A notice of what is missing for good is given once.
+        # The note about a missing model is shown only once, so do not cache it.
         notes = [] if ctx.semantic_index.embedder.absent else result.notes
-        kept = replace(made, answer=structs.replace(result, notes=notes))
-        ctx.answers.put(question, kept, make_warmup_request(ctx, request, narrow))
+        cacheable = replace(entry, answer=structs.replace(result, notes=notes))
+        ctx.answers.put(cache_key, cacheable, make_warmup_request(ctx, request, filters))
     return result
 
 
-def _read_answer(
-    tx: Tx, ctx: Context, request: SearchFacts, narrow: lookup.Filters, sought: SearchPlan
+def _run_search(
+    tx: Tx, ctx: Context, request: SearchFacts, filters: lookup.Filters, plan: SearchPlan
 ) -> CachedResult[SearchResult]:
-    """The answer in this snapshot, with what the cache needs to know how long it holds."""
+    """Search this snapshot. Return the result with the data that tells the cache how long it stays valid."""
     wall = ctx.now()
     now = effective_now(tx, wall)
-    seen = fields.view(request.as_of, request.known_at, now)
-    result, ranking = _searched(tx, ctx, request, narrow, seen, sought, now)
-    outdated = speakers_changed(tx, sought, narrow, request.query)
-    until = wall if outdated else holds_until(tx, narrow.projects, now, wall)
-    given = request.as_of, request.known_at, request.since, request.until
-    until = min(until, find_calendar_expiry(sought.phrase, wall, *given))
-    exact = not result.pending or backlog.count_pending_in(tx, narrow.projects, ctx.reach)[1]
+    view = fields.view(request.as_of, request.known_at, now)
+    result, ranking = _rank_hits(tx, ctx, request, filters, view, plan, now)
+    outdated = speakers_changed(tx, plan, filters, request.query)
+    until = wall if outdated else holds_until(tx, filters.projects, now, wall)
+    dates = request.as_of, request.known_at, request.since, request.until
+    until = min(until, find_calendar_expiry(plan.phrase, wall, *dates))
+    exact = not result.pending or backlog.count_pending_in(tx, filters.projects, ctx.reach)[1]
     if not exact:
-        # That number changes with every project.
-        until = min(until, times.later(wall, seconds=PENDING_TOLD_SECONDS))
+        # An estimated pending count changes with writes to any project, so cache it only briefly.
+        until = min(until, times.later(wall, seconds=PENDING_COUNT_CACHE_SECONDS))
     if "recency" in request.boost:
         until = min(until, search.recency_until(now))
-    lists = cache_rerank.keep_rankings(tx, ranking, narrow.projects, pending=bool(result.pending)) if exact else None
-    # Scores move a little with every fact.
+    lists = cache_rerank.keep_rankings(tx, ranking, filters.projects, pending=bool(result.pending)) if exact else None
+    # Every new fact shifts the scores slightly, so a result that depends on exact scores cannot be revalidated.
     steady = (
         request.min_score is None and request.mode != "deep" and not session_questions.asks_for_sessions(request.query)
     )
     last = (
-        last_row(tx)
-        if steady and sought.phrase is None and ranking.close and (lists or result.mode == "text")
-        else None
+        last_row(tx) if steady and plan.phrase is None and ranking.close and (lists or result.mode == "text") else None
     )
     return CachedResult(
-        result, change_versions.read_versions(tx, narrow.projects), wall, until, last, lists and (sought, lists)
+        result, change_versions.read_versions(tx, filters.projects), wall, until, last, lists and (plan, lists)
     )
 
 
-def _shown(request: SearchFacts, answer: SearchResult) -> CachedAnswer:
+def _summarize_for_cache(request: SearchFacts, answer: SearchResult) -> CachedAnswer:
     hits = frozenset(hit.fact.id for hit in answer.hits)
-    beside = {fact_id for hit in answer.hits for fact_id in hit.similar_to}
-    beside |= {fact.id for hit in answer.hits for fact in (*hit.context, *hit.later)}
+    related = {fact_id for hit in answer.hits for fact_id in hit.similar_to}
+    related |= {fact.id for hit in answer.hits for fact in (*hit.context, *hit.later)}
     query = request.query if answer.mode != "semantic" else ""
     return CachedAnswer(
-        query=query, facts=hits | beside, hits=hits, counted=answer.mode == "text" and bool(request.boost)
+        query=query, facts=hits | related, hits=hits, counted=answer.mode == "text" and bool(request.boost)
     )
 
 
-def _renewed(
-    tx: Tx, ctx: Context, request: SearchFacts, narrow: lookup.Filters, before: CachedResult[SearchResult]
+def _revalidate(
+    tx: Tx, ctx: Context, request: SearchFacts, filters: lookup.Filters, before: CachedResult[SearchResult]
 ) -> CachedResult[SearchResult] | None:
-    """An answer after facts were added; None where a search has to tell."""
+    """Update a cached result after facts were added. Return None if a new search is needed."""
     result = before.answer
-    added = cache_revalidate.facts_added_if_still_valid(tx, _shown(request, result), narrow, before.last or 0)
+    added = cache_revalidate.facts_added_if_still_valid(
+        tx, _summarize_for_cache(request, result), filters, before.last or 0
+    )
     if added is None or before.basis is None:
         return None if added is None else before
-    sought, lists = before.basis
-    if check_embedder(tx, ctx, sought) is not sought:
+    plan, lists = before.basis
+    if check_embedder(tx, ctx, plan) is not plan:
         return None
     now = effective_now(tx, ctx.now())
-    seen = fields.view(request.as_of, request.known_at, now)
-    placed = cache_rerank.rerank(tx, lists, result.hits, added, _wanted(request, sought, now), narrow, seen)
-    pending, exact = backlog.count_pending_in(tx, narrow.projects, ctx.reach)
-    if placed is None or (pending and not exact):
+    view = fields.view(request.as_of, request.known_at, now)
+    reranked = cache_rerank.rerank(tx, lists, result.hits, added, _build_query(request, plan, now), filters, view)
+    pending, exact = backlog.count_pending_in(tx, filters.projects, ctx.reach)
+    if reranked is None or (pending and not exact):
         return None
-    return replace(before, answer=structs.replace(result, hits=placed[0], pending=pending), basis=(sought, placed[1]))
+    return replace(before, answer=structs.replace(result, hits=reranked[0], pending=pending), basis=(plan, reranked[1]))
 
 
-def _searched(
-    tx: Tx, ctx: Context, request: SearchFacts, narrow: lookup.Filters, seen: TimeView, embedded: SearchPlan, now: str
+def _rank_hits(
+    tx: Tx,
+    ctx: Context,
+    request: SearchFacts,
+    filters: lookup.Filters,
+    view: TimeView,
+    initial_plan: SearchPlan,
+    now: str,
 ) -> tuple[SearchResult, search.Ranking]:
-    sought, period = settle_period(tx, check_embedder(tx, ctx, embedded), narrow, seen)
-    hits, parsed, ranking = session_questions.search_with_sessions(tx, _wanted(request, sought, now), narrow, seen)
-    similar = near_duplicates.find_similar(tx, [hit.fact for hit in hits], seen)
-    later = later_facts.find_later([Source(tx, narrow)], seen, [hit.fact for hit in hits])
+    plan, period = settle_period(tx, check_embedder(tx, ctx, initial_plan), filters, view)
+    hits, parsed, ranking = session_questions.search_with_sessions(tx, _build_query(request, plan, now), filters, view)
+    similar = near_duplicates.find_similar(tx, [hit.fact for hit in hits], view)
+    later = later_facts.find_later([Source(tx, filters)], view, [hit.fact for hit in hits])
     hits = [structs.replace(hit, later=later[hit.fact.id]) if hit.fact.id in later else hit for hit in hits]
     result = SearchResult(
-        hits=[_finished(tx, hit, near, seen, request) for hit, near in zip(hits, similar, strict=True)],
+        hits=[_complete_hit(tx, hit, near, view, request) for hit, near in zip(hits, similar, strict=True)],
         terms=list(parsed.terms) if parsed else [],
         ignored=list(parsed.ignored[: limits.QUERY_TERMS_MAX]) if parsed else [],
-        mode=sought.mode,
-        pending=backlog.count_pending_in(tx, narrow.projects, ctx.reach)[0] if sought.near is not None else 0,
-        notes=[*sought.notes, relevance.FAR_NOTE] if hits and not ranking.close else sought.notes,
+        mode=plan.mode,
+        pending=backlog.count_pending_in(tx, filters.projects, ctx.reach)[0] if plan.near is not None else 0,
+        notes=[*plan.notes, relevance.FAR_NOTE] if hits and not ranking.close else plan.notes,
         close=bool(hits) and ranking.close,
         period=period,
     )
     return result, ranking
 
 
-def _wanted(request: SearchFacts, sought: SearchPlan, now: str) -> search.SearchQuery:
-    return sought.make_query(
+def _build_query(request: SearchFacts, plan: SearchPlan, now: str) -> search.SearchQuery:
+    return plan.make_query(
         request.query,
         request.top_k,
         now,
@@ -260,10 +265,10 @@ def _wanted(request: SearchFacts, sought: SearchPlan, now: str) -> search.Search
     )
 
 
-def _finished(tx: Tx, hit: search.Hit, similar: list[str], seen: TimeView, request: SearchFacts) -> search.Hit:
+def _complete_hit(tx: Tx, hit: search.Hit, similar: list[str], view: TimeView, request: SearchFacts) -> search.Hit:
     return structs.replace(
         hit,
         similar_to=similar,
-        context=lookup.find_neighbours(tx, hit.fact, seen, request.context),
+        context=lookup.find_neighbours(tx, hit.fact, view, request.context),
         explain=hit.explain if request.explain else [],
     )

@@ -1,4 +1,4 @@
-"""What a query is searched by: its words, and its meaning where that can be had."""
+"""The plan for a search: full-text, plus semantic if an embedder is available."""
 
 from typing import Any
 
@@ -20,12 +20,12 @@ from cortex.retrieval.index.fuse import Fusion
 
 EMBED_BEFORE_SEARCH_MS = 1_000
 
-# By the name of the embedder. Nothing is known of the cosines of others.
+# Cosine thresholds by embedder name. Other embedders have unknown scales, so they get none.
 FLOORS = {model_files.ENGLISH.version: Floor(0.21, 0.30), model_files.MULTILINGUAL.version: Floor(0.21, 0.33)}
 
 
 class SearchPlan(Struct, frozen=True, kw_only=True):
-    """What a query is searched by: `near` by meaning, where that can be had; else `notes` says why not."""
+    """The plan for one query. `near` is its semantic search. If that is unavailable, `notes` says why."""
 
     mode: search.Mode
     near: Any
@@ -39,7 +39,7 @@ class SearchPlan(Struct, frozen=True, kw_only=True):
     phrase: TimePhrase | None = None
 
     def make_query(self, query: str, top_k: int, now: str, **options: Any) -> search.SearchQuery:
-        """The search by this plan; `options` are further fields of a SearchQuery."""
+        """Build a SearchQuery from this plan. `options` are additional fields."""
         return search.SearchQuery(
             query=query,
             mode=self.mode,
@@ -58,7 +58,7 @@ class SearchPlan(Struct, frozen=True, kw_only=True):
 
 
 def read_phrase(query: str, as_of: str | None, known_at: str | None, now: str) -> TimePhrase | None:
-    """The time phrase of a query. "Yesterday" counts from the time that the request looks at."""
+    """Find the time phrase in a query. "Yesterday" is relative to the request's `as_of` or `known_at`."""
     return find_time_phrase(query, as_of or min(known_at or now, now))
 
 
@@ -71,10 +71,10 @@ async def embed_query(
     tell: bool = True,
     phrase: TimePhrase | None = None,
 ) -> SearchPlan:
-    """Embed the query where the mode asks for it. Raises where it cannot be and nothing else was asked for.
+    """Plan a search, embedding the query if the mode needs it. An embedding error is raised only in semantic mode.
 
-    `dialogues` says where to look for speakers. It is None for a question about another time: windows and speakers are
-    of what is believed now. Unless `tell`, a missing model is not noted, which is done only once.
+    `dialogues` selects the facts in which to look for speakers. Pass None for a query about another time, because
+    windows and speakers cover only current facts. With `tell`, add the one-time note about a missing model.
     """
     query = period_ranking.choose_words(query, phrase)
     plan = SearchPlan(
@@ -87,25 +87,25 @@ async def embed_query(
     )
     if mode == "text":
         return plan
-    known = None
+    speaker_info = None
     if dialogues is not None and mode != "semantic" and ctx.database.try_read_now(speakers.file_has_turns) is not False:
-        known = await ctx.database.read(lambda tx: _find_speakers(tx, dialogues, query))
-    # Without the name little may be left of a question, and all of its cosines are low.
-    floored = mode != "semantic" and not (known and known.named)
+        speaker_info = await ctx.database.read(lambda tx: _find_speakers(tx, dialogues, query))
+    # Removing a speaker's name may leave little of the query, so all cosines are low and no threshold applies.
+    uses_floor = mode != "semantic" and not (speaker_info and speaker_info.named)
     try:
-        near = await ctx.semantic_index.nearest(known.subject if known else query, alike=floored)
+        near = await ctx.semantic_index.nearest(speaker_info.subject if speaker_info else query, alike=uses_floor)
     except CortexError as error:
         if mode == "semantic":
             raise
-        note = f"searched by words alone: {error}"
+        note = f"used full-text search only: {error}"
         notes = [note] if mode == "deep" else await ctx.semantic_index.notes(note) if tell else []
         return structs.replace(plan, notes=notes)
     if ctx.caller.alone:
-        # No other process may be there to do it.
+        # There may be no other process to embed pending facts.
         await ctx.semantic_index.settle_if_possible(ctx.progress, for_ms=EMBED_BEFORE_SEARCH_MS)
     understood = ctx.semantic_index.embedder.knows_words(query)
-    floor = FLOORS.get(ctx.semantic_index.embedder.name or "") if floored else None
-    plan = structs.replace(plan, mode=mode, near=near, speakers=known, floor=floor, understood=understood)
+    floor = FLOORS.get(ctx.semantic_index.embedder.name or "") if uses_floor else None
+    plan = structs.replace(plan, mode=mode, near=near, speakers=speaker_info, floor=floor, understood=understood)
     return await _add_reranker(ctx, plan) if mode == "deep" else plan
 
 
@@ -121,30 +121,33 @@ def _find_speakers(tx: Tx, filters: Filters, query: str) -> Speakers:
 
 
 def speakers_changed(tx: Tx, plan: SearchPlan, filters: Filters, query: str) -> bool:
-    """Whether this snapshot has other speakers than the plan was made with. Such an answer is not cached."""
+    """Check whether the speakers have changed since the plan was made. If so, the result must not be cached."""
     if not plan.windows or plan.mode in {"text", "semantic"} or not speakers.file_has_turns(tx):
         return False
     return _find_speakers(tx, filters, query).known != (plan.speakers.known if plan.speakers else frozenset())
 
 
 def settle_period(tx: Tx, plan: SearchPlan, filters: Filters, view: TimeView) -> tuple[SearchPlan, Period | None]:
-    """The plan with one reading of its time phrase, and that period."""
+    """Choose one interpretation of the plan's time phrase. Return the updated plan and that period."""
     phrase = period_ranking.choose_reading(tx, plan.phrase, filters, view)
     if phrase is None:
         return plan, None
     return structs.replace(plan, phrase=phrase), period_ranking.describe_period(phrase)
 
 
-def check_embedder(tx: Tx, ctx: Context, sought: SearchPlan) -> SearchPlan:
-    """What can be searched in this snapshot: words alone, where its vectors were made by another embedder.
+def check_embedder(tx: Tx, ctx: Context, plan: SearchPlan) -> SearchPlan:
+    """Fall back to full-text search if the stored vectors come from a different embedder.
 
-    Raises Unavailable where nothing but meaning was asked for.
+    Raises Unavailable in semantic mode, which has no fallback.
     """
-    other = ctx.semantic_index.made_by_another(tx) if sought.near is not None else None
+    other = ctx.semantic_index.made_by_another(tx) if plan.near is not None else None
     if other is None:
-        return sought
-    told, hint = f"the vectors of this file were made by {other}", "`cortex embed` makes them anew"
-    if sought.mode == "semantic":
-        raise Unavailable(told, hint)
-    note = f"searched by words alone: {told}; {hint}"
-    return structs.replace(sought, mode="text", near=None, speakers=None, rerank=None, notes=[*sought.notes, note])
+        return plan
+    message, hint = (
+        f"the stored vectors were computed by a different embedder, {other}",
+        "run `cortex embed` to recompute them",
+    )
+    if plan.mode == "semantic":
+        raise Unavailable(message, hint)
+    note = f"used full-text search only: {message}; {hint}"
+    return structs.replace(plan, mode="text", near=None, speakers=None, rerank=None, notes=[*plan.notes, note])

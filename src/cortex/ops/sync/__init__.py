@@ -1,1 +1,1 @@
-"""Exchanging facts with other nodes: answering them, and the operations of a device that has a hub."""
+"""Syncing facts with other nodes: the server side, and the operations of a device that has a hub."""

@@ -1,4 +1,4 @@
-"""`cortex hub admit`: letting a device's refused entries in."""
+"""`cortex hub admit`, which accepts a device's refused entries."""
 
 from typing import Annotated
 
@@ -12,7 +12,7 @@ from cortex.ops.operation import Cli, Request, operation
 
 
 class AdmittedEntries(Struct, frozen=True, kw_only=True):
-    """How many entries the hub accepts at the device's next sync."""
+    """The number of entries that the hub will admit or skip at the device's next sync."""
 
     device: str
     admitted: int = 0
@@ -22,8 +22,10 @@ class AdmittedEntries(Struct, frozen=True, kw_only=True):
 class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
     """Admit a device's refused entries."""
 
-    device: Annotated[str, Meta(description="The name of its API key.", min_length=1, max_length=256)]
-    skip: Annotated[bool, Meta(description="Let its log go on, but undo what the refused entries change.")] = False
+    device: Annotated[str, Meta(description="The name of the device's API key.", min_length=1, max_length=256)]
+    skip: Annotated[
+        bool, Meta(description="Resume the device's sync, but undo the changes in the refused entries.")
+    ] = False
 
 
 @operation(
@@ -37,7 +39,10 @@ class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
     scope="admin",
 )
 async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
-    """On a hub: accept the entries of a device that were refused so far, at its next sync."""
+    """Accept a device's refused entries at its next sync.
+
+    Run this on the hub.
+    """
 
     def admit(tx: Tx) -> int:
         record = devices.read_record(tx, request.device)
@@ -50,7 +55,7 @@ async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
                 "cannot skip: the refused entries include personal data, or a rename that cannot be reversed",
                 "admit them without --skip, or revoke the device's API key",
             )
-        # The last decision counts: admitting takes back an earlier `--skip` of the same entries.
+        # The last decision wins: admitting cancels an earlier `--skip` of the same entries.
         others = [one for one in record.skipped if one not in skips]
         record = structs.replace(record, skipped=[*others, *skips] if request.skip else others)
         admitted = sorted({*record.admitted, *entries})

@@ -1,4 +1,4 @@
-"""Answering `POST /v1/sync`, for members and for callers with an API key."""
+"""The handler of `POST /v1/sync`, for cluster members and for callers with an API key."""
 
 import time
 from contextlib import suppress
@@ -17,18 +17,21 @@ from cortex.ops.node_state import devices
 from cortex.ops.sync import key_rules, round_log, skipping
 from cortex.ops.sync.exchange import ExchangeSide, decode_message, encode_message
 
-# A sync that changes nothing is written down this often at most.
+# A sync that changes nothing is recorded at most this often.
 IDLE_WRITE_SECONDS = 300
 
 
 async def answer_encoded(ctx: Context, body: bytes, *, member: bool) -> bytes:
-    """As `answer_message`, from and to deflated JSON."""
+    """Call `answer_message` with deflated JSON as input and output."""
     message = await decode_message(body, compressed=True)
     return await encode_message(await answer_message(ctx, message, member=member))
 
 
 async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) -> SyncMessage:
-    """Take in a message and reply with what its sender lacks. A `member` is trusted; others are held to their key."""
+    """Receive a sync message and reply with the entries that its sender lacks.
+
+    A cluster `member` is trusted. Other senders are limited by their API key.
+    """
     started, peer = time.monotonic(), message.node
     node, key_name = await ctx.database.read(lambda tx: _read_names(tx, ctx))
     if not member:
@@ -52,7 +55,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
         invalid = {origin: devices.Refusal(cause) for origin, cause in side.refused.items()}
         await _record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:
-        loop.wake()  # only this node can pass the device's entries on
+        loop.wake()  # Only this node can forward the device's entries.
     if side.result.received or side.result.sent or side.refused:
         side.result.ms = round((time.monotonic() - started) * 1_000)
         await round_log.record_round(ctx, peer, side.result, next(iter(side.refused.values()), None))
@@ -60,7 +63,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
 
 
 def _read_names(tx: Tx, ctx: Context) -> tuple[str, str]:
-    """The name of this node, and of the caller's API key."""
+    """Return the names of this node and of the caller's API key."""
     key_name = value(tx, "SELECT name FROM api_key WHERE id = ?", (ctx.caller.grant.key,))
     return str(value(tx, "SELECT node FROM member") or machine.machine_name()), str(key_name or "owner")
 
@@ -68,8 +71,8 @@ def _read_names(tx: Tx, ctx: Context) -> tuple[str, str]:
 async def _record_sync(
     ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, devices.Refusal]
 ) -> None:
-    """Update a device's record after one message. A sync does not fail because it cannot be recorded."""
-    now, held = ctx.now(), {origin: heads.parse_size(head) for origin, head in reply.have.items()}
+    """Update a device's record after one message. A failure to record it does not fail the sync."""
+    now, hub_sizes = ctx.now(), {origin: heads.parse_size(head) for origin, head in reply.have.items()}
     sizes = {origin: heads.parse_size(head) for origin, head in message.have.items()}
     sizes |= {part.origin: part.start + len(part.leaves) for part in reply.logs}
     offered = {part.origin for part in message.logs}
@@ -79,7 +82,7 @@ async def _record_sync(
         waiting = {
             origin: refusal
             for origin, refusal in old.refusals.items()
-            if origin not in offered and sizes.get(origin, 0) > held.get(origin, 0)
+            if origin not in offered and sizes.get(origin, 0) > hub_sizes.get(origin, 0)
         }
         new = structs.replace(old, sizes=sizes, refusals=waiting | refusals)
         is_recent = times.later(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now

@@ -1,7 +1,7 @@
-"""Erasing or retracting many facts at once needs the scope `admin`, also through a device.
+"""The hub's rule that erasing or retracting many facts needs the scope `admin`, even through a device.
 
-The hub decides, since a device may be of any version. The device checks first (`facts/selection.py`), so that it does
-not block its own log.
+The hub enforces it, because a device may run any version. A device checks first too (`facts/selection.py`), so that it
+does not block its own log.
 """
 
 import itertools
@@ -32,7 +32,7 @@ _IS_FROM_OTHERS = (
 
 
 def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) -> dict[int, str]:
-    """On a hub: the positions in a range that a key without `admin` may not bring, each with the cause."""
+    """Find the positions in a range that need the scope `admin`, each with the reason."""
     causes: dict[int, str] = {}
     erased: dict[str | None, str] = {}
     for _, group in itertools.groupby(enumerate(part.leaves[first_new:], first_new), key=lambda item: item[1].batch):
@@ -41,7 +41,7 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
         if (cause := _judge_batch(tx, key_name, batch.values(), earlier)) is not None:
             causes |= dict.fromkeys(batch, cause)
             erased |= {leaf.subject: cause for leaf in batch.values() if leaf.kind == "erase"}
-    # An earlier revision of such a fact arrives without its text, which would erase the fact too.
+    # Refuse earlier revisions of such a fact too. They arrive without their text, which would also erase the fact.
     for position in part.gone:
         subject = part.leaves[position].subject if first_new <= position < len(part.leaves) else ""
         if subject in erased and value(tx, _HAS_TEXT, (json.dumps([subject]), PATTERN)):
@@ -50,7 +50,7 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
 
 
 def _count_continued(tx: Tx, part: LogRange, position: int) -> int:
-    """The size of the full batch that the entry at `position` continues; 0 if it begins a command of its own."""
+    """Return the size of the full batch that the entry at `position` continues, or 0 if it starts a new command."""
     leaf, before = part.leaves[position], part.leaves[position - 1]
     row: Any = (before.kind, before.batch_n, before.ts)
     if position == 0:
@@ -63,11 +63,11 @@ def _count_continued(tx: Tx, part: LogRange, position: int) -> int:
 def _judge_batch(tx: Tx, key_name: str, leaves: Iterable[WireLeaf], earlier: int) -> str | None:
     leaves = list(leaves)
     erased = [leaf.subject for leaf in leaves if leaf.kind == "erase"]
-    # Forgetting one episode also erases the patterns that quote it. Facts that never arrived here are no loss.
+    # Ignore patterns, which are erased along with a single episode, and facts that this hub never had.
     if earlier + len(erased) > 1 and value(tx, _HAS_TEXT, (json.dumps(erased), PATTERN)):
         return f"erasing {counted(earlier + len(erased), 'fact')} at once needs 'admin'"
     retracted = [leaf.subject for leaf in leaves if leaf.kind == "retract" and leaf.digest is None]
-    # An import may retract too, and a device's log may hold retractions of its own facts from before it had a hub.
+    # Allow retractions by an import, and of the device's own facts, which may date from before it had a hub.
     is_bulk = earlier + len(retracted) > 1 and all(leaf.kind != "import" for leaf in leaves)
     if is_bulk and value(tx, _IS_FROM_OTHERS, (json.dumps(retracted), key_name)):
         return f"retracting {counted(earlier + len(retracted), 'fact')} at once needs 'admin'"

@@ -6,7 +6,7 @@ from cortex.base import limits
 from cortex.errors import Invalid, TooLarge
 
 CODINGS = ("deflate", "gzip")
-# A batch travels whole, and JSON may spell each byte of it with six.
+# A batch is sent in one message, and JSON escaping can turn one byte into six.
 INFLATED_BYTES_MAX = 8 * limits.BATCH_BYTES_MAX
 
 _ZLIB_OR_GZIP = 32 + zlib.MAX_WBITS
@@ -27,5 +27,5 @@ def inflate(data: bytes) -> bytes:
     if len(inflated) > INFLATED_BYTES_MAX:
         raise TooLarge(f"the body expands to more than {INFLATED_BYTES_MAX} bytes", "send fewer entries at once")
     if not stream.eof or stream.unused_data:
-        raise Invalid("the compressed body is cut short or followed by other data", "send it again")
+        raise Invalid("the compressed body is truncated or has trailing data", "send it again")
     return inflated

@@ -1,4 +1,4 @@
-"""One side of an exchange: taking in the other side's message, and composing the next. Both sides do the same."""
+"""One side of a sync exchange, which receives the peer's message and composes the next. Both sides run this code."""
 
 import asyncio
 import time
@@ -22,25 +22,27 @@ from cortex.ops.sync import compression
 from cortex.ops.sync_handle import RoundResult
 
 SCRUB_ATTEMPTS_MAX = 3
-# How long erased facts are left to the `forget` that may be scrubbing them right now.
+# The time to leave erased facts alone, because a running `forget` may be scrubbing them.
 SCRUB_GRACE_SECONDS = 20
 
 # The limit of the wire format.
 _CAUSE_CHARS_MAX = 256
-# Smaller messages are handled faster than they are passed to a thread.
+# Smaller messages take less time to process than to hand to a thread.
 INLINE_BYTES = 16 << 10
 
 _DECODER = msgspec.json.Decoder(SyncMessage)
 
 
 async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessage:
-    """Raises Invalid, TooLarge."""
+    """Decode a sync message. Raises Invalid or TooLarge."""
 
     def decode() -> SyncMessage:
         try:
             return _DECODER.decode(compression.inflate(body) if compressed else body)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise Invalid(f"the body is no sync message ({error})", "docs/devices.md shows its form") from None
+            raise Invalid(
+                f"the body is not a valid sync message ({error})", "see docs/devices.md for the format"
+            ) from None
 
     message = decode() if len(body) < INLINE_BYTES else await asyncio.to_thread(decode)
     if message.v != messages.VERSION:
@@ -49,23 +51,22 @@ async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessag
 
 
 async def encode_message(message: SyncMessage) -> bytes:
-    """The message as deflated JSON."""
+    """Encode a message as deflated JSON."""
     body = msgspec.json.encode(message)
     return compression.deflate(body) if len(body) < INLINE_BYTES else await asyncio.to_thread(compression.deflate, body)
 
 
 def count_entries(ranges: list[LogRange]) -> int:
-    """How many entries the ranges hold."""
     return sum(len(one.leaves) for one in ranges)
 
 
 def log_sizes(have: dict[str, str]) -> dict[str, int]:
-    """The size of each origin in a `have` that was checked."""
+    """Return the size of each log in a validated `have` map."""
     return {origin: int(head.partition(":")[0]) for origin, head in have.items()}
 
 
 class ExchangeSide:
-    """One node's part in an exchange with `peer`. Only members share a votes log, and so the reasons of votes."""
+    """One node's state in an exchange with `peer`. Vote reasons are exchanged only between cluster members."""
 
     def __init__(self, ctx: Context, node: str, peer: str, *, member: bool) -> None:
         self._ctx, self._node, self._peer = ctx, node, peer
@@ -76,19 +77,19 @@ class ExchangeSide:
         self.result = RoundResult()
         # Origins that this side did not accept, with the cause.
         self.refused: dict[str, str] = {}
-        # Origins that neither side sends any more in this exchange.
+        # Origins that neither side sends again in this exchange.
         self.skipped: set[str] = set()
         self.reasons_received = 0
-        # `erase` entries that this side wrote because no log had them.
+        # The number of `erase` entries that this side wrote because no log had them.
         self.adopted = 0
 
     def refuse(self, causes: dict[str, str]) -> None:
-        """Take nothing more of these origins, and tell the peer why."""
+        """Stop accepting entries from these origins, and tell the peer why."""
         self.refused |= {origin: cause[:_CAUSE_CHARS_MAX] for origin, cause in causes.items()}
         self.skipped |= causes.keys()
 
     async def receive(self, message: SyncMessage, progress: Progress = silent) -> Comparison:
-        """Store what a message brings, and scrub what it erases. Returns how the two sides stand afterwards."""
+        """Store a message's entries and scrub what they erase. Return how the two sides compare afterwards."""
         database = self._ctx.database
         self.skipped |= message.refused.keys()
         forks = await self._take_ranges(message.logs, progress)
@@ -114,7 +115,10 @@ class ExchangeSide:
         return lag
 
     async def compose(self, theirs: SyncMessage | None = None, lag: Comparison | None = None) -> SyncMessage:
-        """The reply to `theirs`, with what `lag` says the peer lacks; without them, this side's heads alone."""
+        """Compose the reply to `theirs`, with the entries that the peer lacks according to `lag`.
+
+        Without arguments, the message has only this side's log heads.
+        """
         ctx, starts = self._ctx, lag.starts if lag else {}
         at = ctx.now()
         if bool(starts) and await ctx.database.read(outgoing.needs_seal):
@@ -135,19 +139,19 @@ class ExchangeSide:
         return await ctx.database.read(read)
 
     def count_sent(self, ranges: list[LogRange]) -> None:
-        """Add to the figures of this exchange."""
+        """Add sent entries to the statistics of this exchange."""
         self.result.sent += count_entries(ranges)
         metrics.SYNC_ENTRIES.labels("sent").inc(count_entries(ranges))
 
     async def _take_ranges(self, ranges: list[LogRange], progress: Progress) -> list[str]:
-        """One short transaction after another, so that local writes go on and a crash loses little."""
+        """Store ranges in short transactions, so that local writes can proceed and a crash loses little."""
         ctx, ranges = self._ctx, [one for one in ranges if one.origin not in self.refused]
         forks: list[str] = []
         samples: tuple[Sample, ...] = ()
         erased = 0
         if not ranges:
             return forks
-        # Forgetting frees space, so it goes on when the disk is nearly full.
+        # Erasures free space, so they are accepted even when the disk is nearly full.
         if ctx.resource_guard is not None and any(one.texts for one in ranges):
             ctx.resource_guard.check(heavy=False, growing=True)
         rest, invalid = await asyncio.to_thread(validation.check_ranges, ranges)
@@ -188,7 +192,7 @@ class ExchangeSide:
 
 
 async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
-    """Scrub after taking in erasures. If a reader prevents it, `_scrub_leftovers` finishes the work later."""
+    """Scrub after receiving erasures. If a reader blocks that, `_scrub_leftovers` finishes it later."""
     for _ in range(SCRUB_ATTEMPTS_MAX):
         cleanup = await erase.scrub_erased(ctx, samples)
         if cleanup.state == "scrubbed":
@@ -198,13 +202,13 @@ async def _scrub_received(ctx: Context, samples: Sequence[Sample]) -> None:
 
 
 async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
-    """Finish what a crash or a long reader left undone: at a process's first exchange, or after a grace period."""
+    """Finish scrubbing that a crash or a long reader interrupted, at the first exchange or after a grace period."""
     before, now = ctx.sync.unscrubbed, time.monotonic()
     is_same = before is not None and before[0] == unscrubbed
     is_due = before is None or (is_same and now - before[1] >= SCRUB_GRACE_SECONDS)
     if is_due or not is_same:
         ctx.sync.unscrubbed = unscrubbed, now
     if unscrubbed and is_due and await erase.scrub(ctx):
-        # There are no samples to search for any more. A file written anew holds nothing of the texts.
+        # The erased texts can no longer be searched for. Rewriting the database removes them wherever they are.
         await asyncio.to_thread(ctx.database.rewrite)
         await erase.scrub_erased(ctx)

@@ -1,4 +1,4 @@
-"""`cortex hub`: choosing a hub, syncing with it, and comparing with it."""
+"""The operations behind `cortex hub`: setting a hub, syncing with it, and showing the sync status."""
 
 import asyncio
 import re
@@ -36,21 +36,25 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----EN
 
 
 class SetHub(Request[HubStatus], frozen=True, kw_only=True):
-    """Choose the hub."""
+    """Set the hub."""
 
-    url: Annotated[str, Meta(description="The node to sync with.", min_length=1, max_length=512)]
-    key: Annotated[str, Meta(description="An API key of the hub with the scope write; else CORTEX_KEY.")] | None = None
-    ca: Annotated[fields.FilePath, Meta(description="PEM file of the CA that signed its certificate.")] | None = None
+    url: Annotated[str, Meta(description="The URL of the server to sync with.", min_length=1, max_length=512)]
+    key: (
+        Annotated[str, Meta(description="An API key for the hub with the scope write. Default: CORTEX_KEY.")] | None
+    ) = None
+    ca: Annotated[fields.FilePath, Meta(description="PEM file of the CA that signed the hub's certificate.")] | None = (
+        None
+    )
     share_user: Annotated[
-        bool, Meta(description="Sync the project `user` too: for a hub that serves only your own machines.")
+        bool, Meta(description="Sync the project `user` too. Use this only if the hub serves just your own machines.")
     ] = False
 
     def check(self) -> None:
-        """Raise Invalid for what cannot be the URL of a node."""
+        """Raise Invalid for an invalid URL, or for a CA without https."""
         if http_post.host_of(self.url) is None or "?" in self.url or "#" in self.url:
-            raise Invalid("that is not the URL of a node", "give one like https://hub.example.org:8484")
+            raise Invalid("invalid hub URL", "use a URL such as https://hub.example.org:8484")
         if self.ca is not None and not self.url.lower().startswith("https:"):
-            raise Invalid("a CA is given for a URL without TLS", "give a URL that begins with https://")
+            raise Invalid("a CA cannot be used with a URL without TLS", "use a URL that starts with https://")
 
 
 @operation(
@@ -63,10 +67,10 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     scope="admin",
 )
 async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
-    """Make this memory a device of a hub: both then hold all shared facts of both.
+    """Sync this machine with a server, called the hub.
 
-    On a new device, personal facts (the project `user`) first move to a private file that never syncs.
-    The key is kept beside the database. A hub that cannot be reached now is accepted.
+    Both then have all shared facts. On a new device, personal facts (the project `user`) first move to a private
+    database that never syncs. The API key is saved next to the database. The hub does not have to be reachable yet.
     """
     is_new = files.stat_or_none(ctx.settings.hub_file) is None
     return await _connect(ctx, request, makes_private=is_new and not request.share_user)
@@ -74,38 +78,42 @@ async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
 
 async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> HubStatus:
     if await ctx.database.read(lambda tx: value(tx, "SELECT cluster FROM member")) is not None:
-        raise Conflict("a member of a cluster cannot have a hub", "set this node as the hub of the other one")
+        raise Conflict("a cluster member cannot have a hub", "on the other machine, set this node as the hub instead")
     ca = None if request.ca is None else await asyncio.to_thread(_read_ca, request.ca)
     address = HubAddress(url=request.url.rstrip("/"), key=_choose_key(ctx, request), ca=ca)
-    answer = await asyncio.to_thread(_probe, address)
+    answer = await asyncio.to_thread(_fetch_hub_info, address)
     info = answer if isinstance(answer, HubInfo) else None
     if info is not None and info.route[:1] == [hub_file.identify_database(ctx.settings)]:
-        raise Invalid(f"{address.url} serves this very file", "give the URL of another node")
-    # Before the address is written, since any process may sync from then on.
+        raise Invalid(
+            f"a database cannot be its own hub: {address.url} serves this database", "use the URL of another server"
+        )
+    # Do this before writing the address, because any process may start syncing after that.
     if makes_private:
         user_notes = (await enable.make_user_private(ctx, None if info is None else info.have)).notes
     else:
         if request.share_user and await ctx.private.keeps_user():
             await moving.set_keeps_user(ctx, keeps=False)
         is_private = await ctx.private.keeps_user()
-        user_notes = ["`user` facts stay on this machine" if is_private else "every project is shared, `user` too"]
+        user_notes = [
+            "`user` facts stay on this machine" if is_private else "every project is shared, including `user`"
+        ]
 
-    def remember(tx: Tx) -> None:
+    def save_info(tx: Tx) -> None:
         if (read_device_status(tx, ctx) or HubStatus()).url != address.url:
             forget_hub(tx)
-        if (known := info or _recall_info(tx, ctx, address)) is not None:
+        if (known := info or _read_saved_info(tx, ctx, address)) is not None:
             hub_state.write_info(tx, known)
 
-    await ctx.database.write(remember)
+    await ctx.database.write(save_info)
     await asyncio.to_thread(hub_file.write_address, ctx.settings, address)
     await asyncio.to_thread(ctx.sync.refresh)
-    notes = user_notes + await ctx.database.read(lambda tx: _advise(tx, ctx, address, info))
+    notes = user_notes + await ctx.database.read(lambda tx: _list_setup_notes(tx, ctx, address, info))
     error = None if info is not None else str(answer)
     return structs.replace(await _read_status(ctx), reachable=info is not None, last_error=error, notes=notes)
 
 
-def _recall_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
-    """What an unreachable hub said last, without the limits of an API key that is being replaced."""
+def _read_saved_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
+    """Return an unreachable hub's last report. If the API key is being replaced, drop the old key's limits."""
     known = hub_state.read_info(tx)
     with suppress(Unavailable):  # a damaged hub file
         if (hub_file.read_address(ctx.settings) or address).key == address.key:
@@ -114,7 +122,7 @@ def _recall_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
 
 
 async def apply_hub_settings(ctx: Context) -> None:
-    """Set the hub that `hub.url` names. One that is set already is not asked, so that it cannot hold up a start."""
+    """Set the hub from the setting `hub.url`. If it is already set, do not contact it, so start-up is not delayed."""
     settings = ctx.settings
     if settings.hub_url is None:
         return
@@ -122,39 +130,39 @@ async def apply_hub_settings(ctx: Context) -> None:
         raise Invalid("hub.url is set, but hub.key is not", "set CORTEX_HUB_KEY to an API key of the hub")
     url, key = settings.hub_url.rstrip("/"), str(settings.hub_key)
     ca = None if settings.hub_ca is None else str(settings.hub_ca)
-    with suppress(Unavailable):  # a damaged hub file is written anew
+    with suppress(Unavailable):  # A damaged hub file is rewritten below.
         if hub_file.read_address(settings) == HubAddress(url=url, key=key, ca=ca and _read_ca(ca)):
             return
     request = SetHub(url=url, key=key, ca=ca)
     request.check()
-    await _connect(ctx, request, makes_private=False)  # a server's callers have API keys, and no private file
+    await _connect(ctx, request, makes_private=False)  # A server's callers never use a private database.
 
 
 def _choose_key(ctx: Context, request: SetHub) -> str:
     key = request.key
-    # A caller from elsewhere must not make this node send its own key to an address of that caller's choice.
+    # Use the configured key only for the owner. A remote caller could otherwise have it sent to any address.
     if key is None and ctx.caller.grant.key is None and ctx.settings.key is not None:
         key = str(ctx.settings.key)
     if key is None or not _KEY.fullmatch(key.strip()):
         raise Invalid(
-            "the hub needs an API key: give --key or set CORTEX_KEY" if key is None else "that is not an API key",
-            "on the hub, `cortex key create --name laptop --scopes write` makes one",
+            "the hub needs an API key: pass --key or set CORTEX_KEY" if key is None else "the API key is malformed",
+            "create one on the hub with `cortex key create --name laptop --scopes write`",
         )
     return key.strip()
 
 
 def _read_ca(name: str) -> str:
-    """The certificates alone: the file may hold a private key too."""
+    """Read only the certificates from a PEM file, which may contain a private key too."""
     try:
         pem = b"\n".join(_CERTIFICATE.findall(files.read_start(fields.path_of(name), hub_file.CA_BYTES_MAX))).decode()
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
     except (OSError, ValueError) as error:
-        raise Invalid(f"no certificate can be read from the CA file ({error})", "give a PEM file") from None
+        raise Invalid(f"cannot read a certificate from the CA file ({error})", "pass a PEM file") from None
     return pem
 
 
-def _probe(address: HubAddress) -> HubInfo | Unavailable:
-    """What the hub says, or why it could not be asked. Raises if it refuses the key or cannot be trusted."""
+def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
+    """Fetch the hub's report, or return Unavailable. Raises if the key is refused or the certificate is untrusted."""
     reply = http_post.post(
         f"{address.url}/v1/hub/info",
         b"{}",
@@ -166,36 +174,36 @@ def _probe(address: HubAddress) -> HubInfo | Unavailable:
     )
     if isinstance(reply, http_post.HttpFailure):
         if "CERTIFICATE_VERIFY_FAILED" in reply.why:
-            raise Invalid(f"the hub's certificate is not trusted ({reply.why})", "give its CA with --ca FILE")
+            raise Invalid(f"the hub's certificate is not trusted ({reply.why})", "pass its CA with --ca FILE")
         return Unavailable(f"{HUB} cannot be reached ({reply.why or 'no answer in time'})")
     if reply.status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}:
         refusal = http.error_of(reply.body, HUB)
-        raise type(refusal)(f"{HUB} refuses: " + refusal.message.replace("hub.info", "sync"), refusal.hint)
+        raise type(refusal)(f"{HUB} refused the request: " + refusal.message.replace("hub.info", "sync"), refusal.hint)
     if reply.status >= HTTPStatus.INTERNAL_SERVER_ERROR or reply.status == HTTPStatus.TOO_MANY_REQUESTS:
-        return Unavailable(f"{HUB} answers with status {reply.status}")
+        return Unavailable(f"{HUB} responded with status {reply.status}")
     try:
         return msgspec.json.decode(reply.body, type=HubInfo)
     except (msgspec.DecodeError, UnicodeDecodeError):
         raise Invalid(
-            f"{address.url} answers, but not as a hub (status {reply.status})", "check the URL, or upgrade Cortex there"
+            f"{address.url} is not a Cortex hub (status {reply.status})", "check the URL, or upgrade Cortex there"
         ) from None
 
 
-def _advise(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> list[str]:
-    notes = ["`cortex hub sync` starts now"]
+def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> list[str]:
+    notes = ["run `cortex hub sync` to sync now"]
     if not address.url.lower().startswith("https:") and not http_post.is_here(address.url):
-        notes.append("the key and the facts travel unencrypted: use https")
+        notes.append("the API key and the facts are sent unencrypted: use https")
     if info is not None and info.agent is not None:
-        notes.append(f"the hub takes only what {info.agent} writes: set CORTEX_AGENT={info.agent} on this device")
+        notes.append(f"the hub accepts only changes by {info.agent}: set CORTEX_AGENT={info.agent} on this device")
     if info is not None and hub_file.identify_database(ctx.settings) in info.route:
-        notes.append("that node has this one as its hub, so votes are counted here")
+        notes.append("that server uses this one as its hub, so votes are counted here")
     elif (log := votes_log.state(tx)) is not None and log.votes and (info is None or info.votes_log != log.origin):
         notes.append(f"new votes are counted by the hub; those cast here so far ({log.votes:,}) stay here")
     return notes
 
 
 def forget_hub(tx: Tx) -> None:
-    """Delete what the file remembers of its hub."""
+    """Delete all stored state about the hub."""
     verdicts.clear_verdicts(tx)
     tx.execute("DELETE FROM hub_state WHERE name NOT GLOB 'device *'")
     for table in ("sync_fork", "sync_log"):
@@ -214,7 +222,9 @@ async def _read_status(ctx: Context, have: dict[str, str] | None = None) -> HubS
 class UnsetHub(Request[HubStatus], frozen=True, kw_only=True):
     """Stop syncing."""
 
-    force: Annotated[bool, Meta(description="Also if votes still wait for the hub; they are dropped.")] = False
+    force: Annotated[
+        bool, Meta(description="Proceed even if votes have not been sent to the hub. They are discarded.")
+    ] = False
 
 
 @operation(
@@ -228,11 +238,15 @@ class UnsetHub(Request[HubStatus], frozen=True, kw_only=True):
     scope="admin",
 )
 async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
-    """Stop syncing and delete the hub's key. The facts stay; the hub's verdicts go."""
+    """Stop syncing with the hub.
+
+    Deletes the saved API key and the verdicts copied from the hub. The facts stay.
+    """
     waiting = await ctx.database.read(lambda tx: integer(tx, "SELECT count(*) FROM hub_ballot WHERE error IS NULL"))
     if waiting and not request.force:
         raise Conflict(
-            f"the hub has not got {counted(waiting, 'vote')}", "run `cortex hub sync` first, or give --force"
+            f"{counted(waiting, 'vote')} not yet sent to the hub would be lost",
+            "run `cortex hub sync` first, or pass --force",
         )
     await asyncio.to_thread(hub_file.remove_address, ctx.settings)
     await asyncio.to_thread(ctx.sync.refresh)
@@ -246,7 +260,10 @@ async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
 
 
 class HubSynced(Struct, frozen=True, kw_only=True):
-    """One round. `received` and `sent` count ledger entries. Not `ok` if a log is forked or a vote was refused."""
+    """The result of one sync. `received` and `sent` count ledger entries.
+
+    `ok` is false if a log is forked or a vote was refused.
+    """
 
     ok: bool
     received: int
@@ -256,7 +273,7 @@ class HubSynced(Struct, frozen=True, kw_only=True):
     forked: list[str]
     clock_ahead: list[str]
     ms: int
-    pending: Annotated[int, Meta(description="Texts, one per revision, that are not embedded yet.")]
+    pending: Annotated[int, Meta(description="The number of revisions that are not embedded yet.")]
 
 
 class SyncHub(Request[HubSynced], frozen=True, kw_only=True):
@@ -274,15 +291,15 @@ class SyncHub(Request[HubSynced], frozen=True, kw_only=True):
     slow=True,
 )
 async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
-    """Exchange facts with the hub, send the votes that wait, and fetch verdicts.
+    """Sync with the hub now.
 
-    If it is interrupted, the next sync goes on from there.
+    Exchanges facts, sends queued votes and fetches verdicts. An interrupted sync resumes the next time.
     """
     await asyncio.to_thread(ctx.sync.refresh)
     has_hub = await asyncio.to_thread(hub_file.read_address, ctx.settings) is not None
     result = (await ctx.sync.sync_now(ctx.progress)).get(HUB) if has_hub else None
     if result is None:
-        raise NotFound("no hub is set", "`cortex hub set URL --key KEY` chooses one")
+        raise NotFound("no hub is set", "set one with `cortex hub set URL --key KEY`")
     if isinstance(result, CortexError):
         raise result
     pending = 0 if ctx.settings.embedder_kind == "none" else await ctx.database.read(ctx.semantic_index.waiting)
@@ -290,9 +307,9 @@ async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
 
 
 class ReadHubStatus(Request[HubStatus], frozen=True, kw_only=True):
-    """Compare with the hub."""
+    """Get the sync status."""
 
-    offline: Annotated[bool, Meta(description="Do not ask the hub: compare with what it said last.")] = False
+    offline: Annotated[bool, Meta(description="Use the hub's last known state instead of contacting it.")] = False
 
 
 @operation(
@@ -304,25 +321,28 @@ class ReadHubStatus(Request[HubStatus], frozen=True, kw_only=True):
     http=("GET /v1/hub/status",),
 )
 async def read_hub_status(ctx: Context, request: ReadHubStatus) -> HubStatus:
-    """Say whether this memory is in step with its hub, and what waits."""
-    return await (_read_status(ctx) if request.offline else _compare(ctx))
+    """Show whether this machine is in sync with its hub.
+
+    Also shows what is left to send and receive.
+    """
+    return await (_read_status(ctx) if request.offline else _compare_with_hub(ctx))
 
 
 async def diagnose_hub(ctx: Context) -> tuple[str, str]:
-    """For `doctor`: what was found, and what to do if something is wrong. Being offline is normal for a device."""
+    """Return the finding for `doctor`, and a hint if something is wrong. Being offline is normal for a device."""
     try:
-        status = await _compare(ctx)
+        status = await _compare_with_hub(ctx)
     except CortexError as error:
         return error.message, error.hint or "run `cortex hub set` again"
-    found = f"{status.url}{'' if status.reachable else ' cannot be reached now'}: {describe_lag(status)}"
+    finding = f"{status.url}{'' if status.reachable else ' cannot be reached now'}: {describe_lag(status)}"
     if status.forked:
-        return found, "cortex cluster rejoin"
+        return finding, "cortex cluster rejoin"
     if status.reachable and status.last_error is not None and not status.in_step:
-        return f"{found}; {status.last_error}", "`cortex hub sync` tries again; `cortex hub set` changes the key"
+        return f"{finding}; {status.last_error}", "`cortex hub sync` tries again; `cortex hub set` changes the key"
     info = await ctx.database.read(hub_state.read_info)
     if info is not None and expires_soon(info.expires_at, ctx.now()):
-        return f"{found}; its API key expires at {info.expires_at}", "run `cortex hub set` with a new key"
-    return found, ""
+        return f"{finding}; its API key expires at {info.expires_at}", "run `cortex hub set` with a new key"
+    return finding, ""
 
 
 @operation(
@@ -335,28 +355,29 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
     slow=True,
 )
 async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.PrivateFile:
-    """Keep personal facts (the project `user`) in a private file that never syncs.
+    """Keep personal facts on this machine.
 
-    A new `hub set` does this by itself. It is safe to run again, also after an interruption.
+    Moves the project `user` to a private database that never syncs. The first `hub set` does this automatically. It is
+    safe to run again, even after an interruption.
     """
     if ctx.settings.roster_path.exists():
-        raise Conflict("a member of a cluster cannot keep `user` private", "run this on a device or on a client")
+        raise Conflict("a cluster member cannot keep `user` private", "run this on a device or on a client")
     return await enable.make_user_private(ctx, await _read_hub_heads(ctx))
 
 
 async def _read_hub_heads(ctx: Context) -> dict[str, str] | None:
-    """What the hub holds now; None without a hub, or if it cannot be reached."""
+    """Fetch the hub's log heads. Return None if there is no hub or it cannot be reached."""
     address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
-    answer = None if address is None else await asyncio.to_thread(_probe, address)
+    answer = None if address is None else await asyncio.to_thread(_fetch_hub_info, address)
     return answer.have if isinstance(answer, HubInfo) else None
 
 
-async def _compare(ctx: Context) -> HubStatus:
+async def _compare_with_hub(ctx: Context) -> HubStatus:
     address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
     if address is None:
         return await _read_status(ctx)
     try:
-        answer: HubInfo | CortexError = await asyncio.to_thread(_probe, address)
+        answer: HubInfo | CortexError = await asyncio.to_thread(_fetch_hub_info, address)
     except CortexError as error:
         answer = error
     if isinstance(answer, HubInfo):
@@ -366,12 +387,15 @@ async def _compare(ctx: Context) -> HubStatus:
 
 
 class ReadHubInfo(Request[HubInfo], frozen=True, kw_only=True):
-    """Ask a hub what it holds."""
+    """Get a hub's state."""
 
 
 @operation("hub.info", effect="read", order="local", method="hub_info", http=("POST /v1/hub/info",), scope="write")
 async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
-    """Say what this node holds and what the key may bring, for a device."""
+    """Show this hub's state and the limits of your API key.
+
+    Devices call this to prepare a sync.
+    """
     is_unlimited = ctx.caller.grant.allows("admin") and ctx.caller.grant.agent is None
 
     def read(tx: Tx) -> HubInfo:
@@ -387,10 +411,12 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             expires_at=ctx.caller.grant.expires_at,
             refuses_personal=ctx.settings.store_personal == "refuse" and not is_unlimited,
         )
-        above = hub_state.read_info(tx) if files.stat_or_none(ctx.settings.hub_file) else None
-        if above is None or own in above.route:
+        upstream = hub_state.read_info(tx) if files.stat_or_none(ctx.settings.hub_file) else None
+        if upstream is None or own in upstream.route:
             return info
-        return structs.replace(info, route=[own, *above.route], votes_log=above.votes_log, votes_head=above.votes_head)
+        return structs.replace(
+            info, route=[own, *upstream.route], votes_log=upstream.votes_log, votes_head=upstream.votes_head
+        )
 
     return await ctx.database.read(read)
 

@@ -1,4 +1,4 @@
-"""The private file in which a device keeps the URL and key of its hub. It is no part of the database or its backups."""
+"""The owner-only file in which a device stores its hub's URL and API key, outside the database and its backups."""
 
 import hashlib
 import json
@@ -14,7 +14,7 @@ CA_BYTES_MAX = 1 << 20
 
 
 class HubAddress(Struct, frozen=True, kw_only=True):
-    """`ca` holds the certificates to trust instead of the system's, as PEM."""
+    """A hub's URL and API key. `ca` holds PEM certificates to trust instead of the system's."""
 
     url: str
     key: str
@@ -22,7 +22,7 @@ class HubAddress(Struct, frozen=True, kw_only=True):
 
 
 def read_address(settings: Settings) -> HubAddress | None:
-    """None without a hub. Raises Unavailable for a file that is damaged or open to other users."""
+    """Read the hub's address, if any. Raises Unavailable if the file is damaged or readable by other users."""
     if files.stat_or_none(settings.hub_file) is None:
         return None
     hint = "run `cortex hub set URL --key KEY` again, or `cortex hub unset`"
@@ -35,7 +35,7 @@ def read_address(settings: Settings) -> HubAddress | None:
 
 
 def write_address(settings: Settings, address: HubAddress) -> None:
-    """Make the file a device of this hub."""
+    """Save the hub's address, which makes this database a device."""
     private_files.make_folder(settings.hub_folder)
     if address.ca is not None:
         private_files.replace(settings.hub_folder / "ca.pem", address.ca)
@@ -44,14 +44,14 @@ def write_address(settings: Settings, address: HubAddress) -> None:
 
 
 def remove_address(settings: Settings) -> None:
-    """Make the file a single node again."""
+    """Delete the hub's address, which stops syncing."""
     try:
         settings.hub_file.unlink(missing_ok=True)
     except OSError as error:
-        raise Unavailable(f"{settings.hub_file} cannot be removed ({error.strerror})", "check who owns it") from None
+        raise Unavailable(f"cannot remove {settings.hub_file} ({error.strerror})", "check who owns it") from None
 
 
 def identify_database(settings: Settings) -> str:
-    """A name for this very file on this machine. A copy has another."""
+    """Return an id for this database file on this machine. A copy gets a different id."""
     place = (machine.machine_name(), folder_identity.identify_folder(settings.db))
     return hashlib.sha256(json.dumps(place).encode()).hexdigest()[:16]

@@ -1,4 +1,4 @@
-"""How a device stands to its hub, as far as the file says."""
+"""A device's sync status, as recorded in its database."""
 
 from typing import Annotated, Any
 
@@ -20,7 +20,7 @@ REFUSED_VOTES_MAX = 100
 
 
 class RefusedVote(Struct, frozen=True):
-    """A vote that waited on this device and that the hub did not count."""
+    """A vote that was queued on this device and that the hub refused."""
 
     vote_id: str
     fact: str
@@ -29,10 +29,15 @@ class RefusedVote(Struct, frozen=True):
 
 
 class HubStatus(Struct, frozen=True, kw_only=True):
-    """`url` is null without a hub. `to_send` and `to_receive` count ledger entries, by what the hub said last."""
+    """The sync status. `url` is null if no hub is set.
+
+    `to_send` and `to_receive` count ledger entries, based on the hub's last known state.
+    """
 
     url: str | None = None
-    reachable: Annotated[bool | None, Meta(description="Null if the hub was not asked just now.")] = None
+    reachable: Annotated[bool | None, Meta(description="Whether the hub responded; null if it was not contacted.")] = (
+        None
+    )
     in_step: bool = False
     to_send: int = 0
     to_receive: int = 0
@@ -40,15 +45,17 @@ class HubStatus(Struct, frozen=True, kw_only=True):
     votes_refused: list[RefusedVote] = []
     synced_at: str | None = None
     last_error: str | None = None
-    forked: Annotated[list[str], Meta(description="Origins of which the hub holds another history.")] = []
-    clock_ahead: Annotated[list[str], Meta(description="Origins with entries from the future.")] = []
-    devices: Annotated[list[str], Meta(description="API keys with which devices sync with this node.")] = []
+    forked: Annotated[list[str], Meta(description="The logs whose history differs on the hub.")] = []
+    clock_ahead: Annotated[list[str], Meta(description="The logs with entries dated in the future.")] = []
+    devices: Annotated[
+        list[str], Meta(description="The names of the API keys with which devices sync to this server.")
+    ] = []
     device_states: list[DeviceState] = []
     notes: list[str] = []
 
 
 def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None) -> HubStatus | None:
-    """None without a hub. `have` is what the hub holds now, if it was asked."""
+    """Return the sync status, or None if there is no hub. `have` holds the hub's log heads, if just fetched."""
     try:
         address = hub_file.read_address(ctx.settings)
     except Unavailable as error:
@@ -82,11 +89,11 @@ def read_device_status(tx: Tx, ctx: Context, have: dict[str, str] | None = None)
 
 
 def describe_lag(status: HubStatus) -> str:
-    """What is left to exchange, in a few words."""
+    """Summarize what is left to sync."""
     parts = (
         (status.to_send, f"{counted(status.to_send, 'entry', 'entries')} to send"),
         (status.to_receive, f"{counted(status.to_receive, 'entry', 'entries')} to receive"),
         (status.votes_waiting, f"{counted(status.votes_waiting, 'vote')} waiting"),
         (len(status.forked), f"SPLIT_VIEW in {counted(len(status.forked), 'log')}"),
     )
-    return ", ".join(text for count, text in parts if count) or ("in step" if status.in_step else "nothing to send")
+    return ", ".join(text for count, text in parts if count) or ("in sync" if status.in_step else "nothing to send")

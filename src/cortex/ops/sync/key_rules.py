@@ -1,4 +1,4 @@
-"""What an API key may do through sync: no more than through the other routes."""
+"""Permission checks for sync, which must not let an API key do more than the other routes do."""
 
 from collections.abc import Iterable, Iterator
 
@@ -18,19 +18,21 @@ from cortex.ops.sync import bulk_rules
 def check_key(grant: Permissions) -> None:
     """Raise Forbidden unless the key may sync at all."""
     if not grant.allows("write"):
-        raise Forbidden(f"sync needs the scope 'write', and this key has {grant.scope!r}", "ask for such a key")
+        raise Forbidden(
+            f"sync needs the scope 'write', but this API key has {grant.scope!r}", "ask for an API key with that scope"
+        )
     if grant.reach.limited:
         raise Forbidden(
-            "sync copies every project, and this key reaches only some",
-            "ask for a key to all projects, or work on the node with --url",
+            "sync copies every project, but this API key is limited to some",
+            "ask for an API key for all projects, or use the server directly with --url",
         )
 
 
 def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -> dict[str, devices.Refusal]:
-    """The origins whose new entries this caller may not bring, each with the cause."""
+    """Find the origins whose new entries this caller may not send, each with the reason."""
     grant = ctx.caller.grant
     if grant.allows("admin") and grant.agent is None:
-        return {}  # it could make itself any other key
+        return {}  # Such a caller could create any other API key anyway.
     admitted, refusals = set(devices.read_record(tx, key_name).admitted), {}
     for part in ranges:
         causes = {devices.fingerprint_entry(part, at): cause for at, cause in _find_causes(tx, ctx, key_name, part)}
@@ -42,9 +44,9 @@ def find_refusals(tx: Tx, ctx: Context, key_name: str, ranges: list[LogRange]) -
 
 
 def claim_origins(tx: Tx, origins: Iterable[str], key_name: str) -> None:
-    """Record which key brings the origins that this file does not hold yet.
+    """Record which API key introduces each origin that is new to this database.
 
-    The key's name is recorded rather than its id, so that a device keeps its logs when an admin replaces its key.
+    The key's name is recorded instead of its id, so that a device keeps its logs when an admin replaces its key.
     """
     tx.executemany(
         "INSERT OR IGNORE INTO sync_origin SELECT ?1, ?2 WHERE NOT EXISTS (SELECT 1 FROM ledger_log WHERE origin = ?1)",
@@ -57,8 +59,8 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
     size = integer(tx, "SELECT ifnull(max(size), 0) FROM ledger_log WHERE origin = ?", (part.origin,))
     first_new = max(0, size - part.start)
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
-        yield len(part.leaves) - 1, "these entries are not signed by their origin, which another key brought"
-    # A hub that was restored from a backup takes its own entries back.
+        yield len(part.leaves) - 1, "these entries are not signed by their origin, which belongs to another API key"
+    # A hub that was restored from a backup accepts its own entries back.
     is_trusted = grant.allows("admin") or _is_signed_by_this_node(ctx, part)
     removals = {} if is_trusted else bulk_rules.find_bulk_removals(tx, key_name, part, first_new)
     for position, leaf in enumerate(part.leaves[first_new:], first_new):
@@ -69,17 +71,20 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
             try:
                 grant.check_agent(leaf.actor)
             except Forbidden as error:
-                yield position, f"{error.message}, who wrote entry {part.start + position}"
+                yield position, f"{error.message} (entry {part.start + position})"
         if leaf.kind == "rename" and not grant.allows("admin") and not _is_own_rename(tx, ctx, key_name, leaf):
             is_ahead = leaf.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
             why = "with a date in the future" if is_ahead else "a project that others use"
             yield position, f"renaming {str(leaf.subject)[:60]!r}, {why}, needs 'admin'"
         if ctx.settings.store_personal == "refuse" and _has_personal_data(part.texts.get(position)):
-            yield position, f"fact {leaf.subject} holds personal data, which `store.personal` refuses; forget it"
+            yield position, f"fact {leaf.subject} contains personal data, which `store.personal` refuses; forget it"
 
 
 def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> Iterator[devices.SkippableEntry]:
-    """A skipped text stays in the history, so refused personal data cannot be skipped. Nor can a join of projects."""
+    """Yield the refused entries that can be undone.
+
+    Personal data cannot, because a skipped text stays in the history. Neither can a merge of two projects.
+    """
     bound = times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS)
     for position, leaf in enumerate(part.leaves):
         if devices.fingerprint_entry(part, position) not in refused:
@@ -93,9 +98,9 @@ def _find_skippable(tx: Tx, ctx: Context, part: LogRange, refused: set[str]) -> 
 
 
 def _may_extend(tx: Tx, key_name: str, part: LogRange) -> bool:
-    """Whether this key brought the log, or the log's origin signed the new entries.
+    """Check whether this API key introduced the log, or the log's origin signed the new entries.
 
-    Otherwise any key could fork another node's log by appending to it. The intake checks the signed root.
+    Otherwise any key could fork another node's log by appending to it. The intake verifies the signed root.
     """
     if value(tx, "SELECT key_name FROM sync_origin WHERE origin = ?", (part.origin,)) == key_name:
         return True
@@ -106,7 +111,7 @@ def _is_signed_by_this_node(ctx: Context, part: LogRange) -> bool:
     try:
         return ctx.node_key.exists() and _is_signed(part, ctx.node_key.signer(part.origin).vkey)
     except Invalid:
-        return False  # not the name of an origin, which the intake reports
+        return False  # The intake reports an invalid origin.
 
 
 def _is_signed(part: LogRange, vkey: str) -> bool:
@@ -117,7 +122,7 @@ def _is_signed(part: LogRange, vkey: str) -> bool:
 
 
 def _is_own_rename(tx: Tx, ctx: Context, key_name: str, leaf: WireLeaf) -> bool:
-    """Whether it moves only facts that this key brought. One dated in the future would also move those to come."""
+    """Check that a rename moves only facts sent with this API key. A future-dated one would move later facts too."""
     if leaf.ts > times.later(ctx.now(), seconds=limits.CLOCK_STEP_SECONDS):
         return False
     others = (

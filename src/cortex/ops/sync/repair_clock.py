@@ -1,4 +1,4 @@
-"""`cortex doctor --repair-clock`: going on at the true time after writes under a clock that was far ahead."""
+"""`cortex doctor --repair-clock`, which returns the ledger to the real time after the clock was far ahead."""
 
 import asyncio
 from functools import partial
@@ -18,10 +18,10 @@ from cortex.ops.operation import Request, operation
 
 
 class RepairedClock(Struct, frozen=True, kw_only=True):
-    """`repaired` is false if the ledger was not ahead of the clock."""
+    """The result of the repair. `repaired` is false if the ledger was not ahead of the clock."""
 
     repaired: bool
-    facts: Annotated[int, Meta(description="Facts that were recorded again at the true time.")]
+    facts: Annotated[int, Meta(description="The number of facts that were recorded again with the correct time.")]
 
 
 class RepairClock(Request[RepairedClock], frozen=True, kw_only=True):
@@ -39,15 +39,18 @@ class RepairClock(Request[RepairedClock], frozen=True, kw_only=True):
     slow=True,
 )
 async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
-    """Continue a ledger that is dated in the future under a new origin at this machine's time."""
-    from cortex.memory.replication import clock_repair  # a single node never loads the exchange
+    """Repair a ledger that is dated in the future.
+
+    Starts a new log at this machine's current time.
+    """
+    from cortex.memory.replication import clock_repair  # imported late for fast start-up
 
     for name, reply in (await ctx.sync.ask_peers(SyncMessage(node="", at=ctx.now(), probe=Probe()))).items():
         if isinstance(reply, SyncMessage):
             gap_seconds = abs(times.micros(reply.at) - times.micros(ctx.now())) / 1_000_000
             if gap_seconds > limits.CLOCK_STEP_SECONDS:
-                raise ClockAhead(f"the clocks disagree: {ctx.now()} here, {reply.at} on {name}", "set them first")
-    await ctx.sync.sync_now(ctx.progress)  # the repair has to know the edits of other nodes
+                raise ClockAhead(f"the clocks disagree: {ctx.now()} here, {reply.at} on {name}", "correct them first")
+    await ctx.sync.sync_now(ctx.progress)  # The repair needs the other nodes' edits.
     key = await ctx.database.read(partial(hub_state.read_limits, settings=ctx.settings))
     actor = (key and key.agent) or ctx.caller.actor
 
@@ -58,7 +61,8 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
         return clock_repair.repair_clock(tx, ctx.node_key, find_cuts(tx), now=ctx.now(), actor=actor)
 
     cuts = await ctx.database.read(find_cuts)
-    # Before, in case of a crash; and after, in case a verification ran meanwhile.
+    # Clear the verified state before the write in case of a crash, and afterwards in case a verification ran in
+    # between.
     await _forget_verified(ctx, cuts)
     facts = await ctx.database.write(repair)
     await _forget_verified(ctx, cuts)
@@ -68,7 +72,7 @@ async def repair_clock(ctx: Context, request: RepairClock) -> RepairedClock:
 
 
 def _count_shared(tx: Tx, ctx: Context) -> dict[str, int]:
-    """How many entries of each origin others may hold: all, if the file has devices, members or witnesses."""
+    """Count the entries of each origin that others may have. With devices, members or witnesses, that is all."""
     if ctx.settings.witnesses or hub_state.list_devices(tx) or value(tx, "SELECT cluster FROM member"):
         return {log.origin: log.size for log in chain.logs(tx)}
     info = hub_state.read_info(tx)

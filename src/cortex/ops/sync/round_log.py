@@ -1,4 +1,4 @@
-"""The table `sync_log`: the latest rounds with peers."""
+"""The table `sync_log`, which records the latest sync rounds."""
 
 import json
 import logging
@@ -15,7 +15,7 @@ logger = logging.getLogger("cortex.sync")
 
 
 async def record_round(ctx: Context, node: str, result: RoundResult, error: str | None = None) -> None:
-    """Add a row and drop the oldest. A round does not fail because it cannot be recorded."""
+    """Record a round and delete the oldest. A failure to record it does not fail the round."""
     row = (node, ctx.now(), result.received, result.sent, result.ms, error and error[:ERROR_CHARS_MAX])
 
     def write(tx: Tx) -> None:

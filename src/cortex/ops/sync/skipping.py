@@ -1,4 +1,4 @@
-"""Undoing the entries that an admin chose to skip. They stay in their log, so that every node can verify it."""
+"""Reversal of the entries that an admin chose to skip. They stay in their log, so that every node can verify it."""
 
 from functools import partial
 from typing import Any, ClassVar
@@ -29,7 +29,7 @@ _REVISIONS = (
 
 
 async def rescue_facts(ctx: Context, device: str, ranges: list[LogRange]) -> None:
-    """Before skipped erasures are taken in, copy their facts: every node obeys an erasure, so the ids are lost."""
+    """Copy the facts that skipped entries will erase, under new ids. No node can ignore an erasure."""
     ends = {part.origin: part.start + len(part.leaves) for part in ranges}
     skipped = (await ctx.database.read(lambda tx: devices.read_record(tx, device))).skipped if ranges else []
     doomed = [one for one in skipped if one.kind == "erase" and one.idx < ends.get(one.origin, 0)]
@@ -47,7 +47,7 @@ async def undo_skipped(ctx: Context, device: str) -> None:
 
 
 class FactsRescued(Command[None], frozen=True, kw_only=True, tag="facts_rescued"):
-    """The current text of each fact that a skipped entry erases, stored again with a new id and salt."""
+    """The command that stores a copy, with a new id and salt, of each fact that a skipped entry erases."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -59,13 +59,13 @@ class FactsRescued(Command[None], frozen=True, kw_only=True, tag="facts_rescued"
         for entry, new_id, salt in self.copies:
             row: Any = tx.execute(_REVISIONS, (entry.subject,)).fetchone()
             if entry in waiting and row is not None and row[1] is None:
-                facts.retract(tx, log, entry.subject, None)  # or the copy would be dropped as a duplicate
+                facts.retract(tx, log, entry.subject, None)  # Otherwise the copy would be a duplicate.
                 facts.insert(tx, log, structs.replace(_to_content(new_id, row), salt=salt))
         _mark_done(tx, self.device, {entry for entry, _, _ in self.copies})
 
 
 class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
-    """One batch of skipped stores, revisions, retractions and renames reversed."""
+    """The command that reverses one batch of skipped stores, revisions, retractions and renames."""
 
     order: ClassVar[Order] = "gossip"
 
@@ -85,7 +85,7 @@ class SkipsUndone(Command[None], frozen=True, kw_only=True, tag="skips_undone"):
 
 
 def _sort_as_recorded(tx: Tx, entries: list[SkippableEntry]) -> list[SkippableEntry]:
-    """Oldest first: of a slot's values with the same `valid_from`, the one recorded last is current."""
+    """Sort entries oldest first, because the last recorded of a key's values with equal `valid_from` is current."""
     query = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
     return sorted(entries, key=lambda entry: str(value(tx, query, (entry.subject,))))
 
@@ -98,7 +98,7 @@ def _undo_rename(tx: Tx, log: LogAppender, entry: SkippableEntry) -> None:
 
 
 def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> None:
-    """Give a fact its last text that was not skipped, or retract it if it had none."""
+    """Restore a fact's last revision that was not skipped, or retract the fact if it has none."""
     fact_id = entries[0].subject
     rows: list[Any] = tx.execute(_REVISIONS, (fact_id,)).fetchall()
     if not rows:
@@ -116,7 +116,7 @@ def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> No
     content = _to_content(fact_id, earlier)
     tx.execute("UPDATE revision SET retired_at = NULL WHERE rev = ?", (head,))  # the merge rule sets it again
     facts.revise(tx, log, content, None)
-    if is_retracted:  # a settlement, so that overruling the retraction is not listed as a conflict
+    if is_retracted:  # Record a resolution, so that this is not listed as a conflict.
         digest = fact_digest(content.salt, said_by(content))
         log.add("retract", subject=fact_id, project=content.project, parent=head, digest=digest)
 

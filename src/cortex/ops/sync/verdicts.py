@@ -1,4 +1,4 @@
-"""Verdicts for devices: a hub lists those that changed, and a device keeps copies to read offline."""
+"""Verdicts for devices: a hub lists the changed ones, and a device stores copies for offline reads."""
 
 from typing import Annotated, Any
 
@@ -18,7 +18,7 @@ PAGE_EVENTS = 2_000
 
 # A cursor is `<last reweighing event>-<position>-<hash at that position>`.
 _FIRST_CURSOR = "0-0-"
-# Prefix of the names in `hub_state` for objections that came before their fact. The value is their page's cursor.
+# The prefix of `hub_state` rows for objections that arrived before their fact. The value is their page's cursor.
 _SKIPPED = "objection "
 
 _TALLIES = (
@@ -26,14 +26,14 @@ _TALLIES = (
     f" iif(v.counted_con, {lookup.OBJECTION}, NULL) FROM vote_tally AS v WHERE v.fact IN"
     " (SELECT ifnull(fact_id, event ->> '$.fact') FROM vote_ledger WHERE id > ? AND id <= ?)"
 )
-# The last event that may have changed the tallies of facts it does not name.
+# The last event that may have changed the tallies of other facts too, such as a change of trust.
 _LAST_REWEIGHING = (
     "SELECT ifnull(max(id), 0) FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('trust', 'policy', 'key')"
 )
 
 
 class HubObjection(Struct, frozen=True):
-    """The reason shown with a fact that is voted against."""
+    """The reason shown with a fact that has votes against it."""
 
     agent: str
     reason: str
@@ -42,7 +42,7 @@ class HubObjection(Struct, frozen=True):
 
 
 class HubVerdict(Struct, frozen=True):
-    """The tally of one text of a fact. Sums are in millionths."""
+    """The vote tally for one text of a fact. Sums are in millionths."""
 
     fact: str
     digest: str
@@ -55,10 +55,10 @@ class HubVerdict(Struct, frozen=True):
 
 
 class HubVerdicts(Struct, frozen=True, kw_only=True):
-    """A page of verdicts. With `reset`, the cursor was of another history and earlier pages no longer hold."""
+    """A page of verdicts. `reset` means that the cursor was from another history, so earlier pages are invalid."""
 
     verdicts: list[HubVerdict]
-    unvouched: Annotated[list[str], Meta(description="All agents whose facts a briefing shows apart.")]
+    unvouched: Annotated[list[str], Meta(description="All untrusted agents, whose facts a briefing lists separately.")]
     cursor: str
     more: bool
     reset: bool
@@ -70,7 +70,9 @@ class ListHubVerdicts(Request[HubVerdicts], frozen=True, kw_only=True):
     after: (
         Annotated[
             str,
-            fields.pattern(r"\A[0-9]{1,15}-[0-9]{1,15}-[0-9a-f]{0,64}\Z", "a cursor", "The cursor of the last page."),
+            fields.pattern(
+                r"\A[0-9]{1,15}-[0-9]{1,15}-[0-9a-f]{0,64}\Z", "a cursor", "The `cursor` value of the previous page."
+            ),
         ]
         | None
     ) = None
@@ -78,14 +80,17 @@ class ListHubVerdicts(Request[HubVerdicts], frozen=True, kw_only=True):
 
 @operation("hub.verdicts", effect="read", order="local", method="hub_verdicts", http=("GET /v1/hub/verdicts",))
 async def list_verdicts(ctx: Context, request: ListHubVerdicts) -> HubVerdicts:
-    """List the verdicts that changed since a cursor, for a device."""
+    """List the verdicts that changed since a cursor.
+
+    Devices call this when they sync.
+    """
     return await ctx.database.read(lambda tx: _read_page(tx, request.after or _FIRST_CURSOR))
 
 
 def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     reweighed_then, position, hashed = cursor.split("-")
     reweighed, size = integer(tx, _LAST_REWEIGHING), integer(tx, "SELECT ifnull(max(id), 0) FROM vote_ledger")
-    reset = int(position) > size or _hash_at(tx, int(position)) != hashed
+    reset = int(position) > size or _read_hash(tx, int(position)) != hashed
     start = 0 if reset or int(reweighed_then) != reweighed else int(position)
     end = min(size, start + PAGE_EVENTS)
     rows: Any = tx.execute(_TALLIES, (start, end))
@@ -94,33 +99,33 @@ def _read_page(tx: Tx, cursor: str) -> HubVerdicts:
     return HubVerdicts(
         verdicts=[HubVerdict(*tally) for tally in tallies],
         unvouched=[str(name) for (name,) in unvouched],
-        cursor=f"{reweighed}-{end}-{_hash_at(tx, end)}",
+        cursor=f"{reweighed}-{end}-{_read_hash(tx, end)}",
         more=end < size,
         reset=reset,
     )
 
 
-def _hash_at(tx: Tx, position: int) -> str:
+def _read_hash(tx: Tx, position: int) -> str:
     return str(value(tx, "SELECT lower(hex(hash)) FROM vote_ledger WHERE id = ?", (position,)) or "")
 
 
 def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
-    """Keep the page that follows the cursor `after`, unless another process has moved on from there."""
+    """Store the page that follows the cursor `after`, unless another process has already advanced the cursor."""
     if hub_state.read_value(tx, "cursor") != after:
         return
     if page.reset:
         clear_verdicts(tx)
-    for one in page.verdicts:
-        objection = one.objection and msgspec.json.encode(msgspec.structs.astuple(one.objection)).decode()
-        # An objection is kept only with a fact that is here: only then does erasing the fact delete it.
+    for verdict in page.verdicts:
+        objection = verdict.objection and msgspec.json.encode(msgspec.structs.astuple(verdict.objection)).decode()
+        # Store an objection only if its fact exists here. Otherwise erasing the fact would not delete it.
         tx.execute(
             "INSERT OR REPLACE INTO hub_verdict SELECT ?1, unhex(?2), ?3, ?4, ?5, ?6, ?7,"
             " (SELECT ?8 FROM fact WHERE id = ?1)"
             " WHERE NOT EXISTS (SELECT 1 FROM fact WHERE id = ?1 AND erased_at IS NOT NULL)",
-            (*msgspec.structs.astuple(one)[:-1], objection),
+            (*msgspec.structs.astuple(verdict)[:-1], objection),
         )
-        if objection and not value(tx, "SELECT 1 FROM fact WHERE id = ?", (one.fact,)):
-            hub_state.write_value(tx, _SKIPPED + one.fact, _FIRST_CURSOR if page.reset or after is None else after)
+        if objection and not value(tx, "SELECT 1 FROM fact WHERE id = ?", (verdict.fact,)):
+            hub_state.write_value(tx, _SKIPPED + verdict.fact, _FIRST_CURSOR if page.reset or after is None else after)
     tx.execute("DELETE FROM hub_unvouched")
     tx.executemany("INSERT OR IGNORE INTO hub_unvouched VALUES (?)", [(name,) for name in page.unvouched])
     hub_state.write_value(tx, "cursor", page.cursor)
@@ -128,7 +133,7 @@ def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
 
 
 def find_missed_objections(tx: Tx) -> dict[str, str]:
-    """The rows of `hub_state` for skipped objections whose fact has arrived since."""
+    """Find the `hub_state` rows of skipped objections whose fact has since arrived."""
     rows: Any = tx.execute(
         "SELECT s.name, s.value FROM hub_state AS s CROSS JOIN fact AS f ON f.id = substr(s.name, length(?1) + 1)"
         " WHERE s.name GLOB ?1 || '*'",
@@ -146,7 +151,7 @@ def rewind_cursor(tx: Tx) -> None:
 
 
 def clear_verdicts(tx: Tx) -> None:
-    """Drop the copies."""
+    """Delete the verdicts copied from the hub."""
     tx.execute("DELETE FROM hub_verdict; DELETE FROM hub_unvouched")
     tx.execute("DELETE FROM hub_state WHERE name = 'cursor' OR name GLOB ? || '*'", (_SKIPPED,))
     _mark_all_changed(tx)

@@ -1,1 +1,1 @@
-"""Operations that import files, follow the documents that facts came from, and export facts."""
+"""Operations that import files, track imported documents, and export facts."""

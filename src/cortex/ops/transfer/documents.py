@@ -1,4 +1,4 @@
-"""The documents that facts were imported from: what a memory has of each."""
+"""Operations that list imported documents and end their facts."""
 
 import itertools
 from collections.abc import Awaitable, Callable
@@ -18,7 +18,7 @@ from cortex.ops.transfer import document_updates
 
 
 class ImportedDocument(Struct, frozen=True, kw_only=True):
-    """A document as keys call it, how many of its sections are believed, and when the last of those came."""
+    """An imported document: its name in fact keys, its number of current facts, and the time of its last change."""
 
     name: str
     facts: int
@@ -26,12 +26,12 @@ class ImportedDocument(Struct, frozen=True, kw_only=True):
 
 
 class ImportedDocuments(Struct, frozen=True, kw_only=True):
-    """The documents of a project by name. With `ended`, the facts are those that were ended."""
+    """A project's documents, sorted by name. If `ended` is true, the counts are of the facts that were just ended."""
 
     project: str
     documents: list[ImportedDocument]
     ended: bool = False
-    next: Annotated[str | None, Meta(description="`cursor` of the next page.")] = None
+    next: Annotated[str | None, Meta(description="The cursor of the next page.")] = None
 
 
 class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
@@ -52,12 +52,12 @@ class ListDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     confined=True,
 )
 async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocuments:
-    """The documents that facts of a project were imported from, section by section."""
+    """List the documents imported into a project."""
     project = fields.project_name(ctx, request.project)
 
     def read(tx: Tx) -> ImportedDocuments:
         visible, bindings = TimeView(effective_now(tx, ctx.now())).condition()
-        # What has another kind of key is left out by the index of slots alone.
+        # The index on fact keys is enough to exclude keys that are not sections.
         rows: Any = tx.execute(
             "SELECT r.key, r.source, r.recorded_at FROM revision AS r"
             " WHERE r.project_id = (SELECT id FROM project WHERE name = :project) AND r.key >= :past"
@@ -65,13 +65,13 @@ async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocume
             {**bindings, "project": project, "past": f"{request.cursor}$" if request.cursor else ""},
         )
         sections = ((document_names.document(key, source), recorded_at) for key, source, recorded_at in rows)
-        found: list[ImportedDocument] = []
+        documents: list[ImportedDocument] = []
         for name, group in itertools.groupby(filter(itemgetter(0), sections), key=itemgetter(0)):
-            if len(found) == request.limit:
-                return ImportedDocuments(project=project, documents=found, next=found[-1].name)
+            if len(documents) == request.limit:
+                return ImportedDocuments(project=project, documents=documents, next=documents[-1].name)
             times = [recorded_at for _, recorded_at in group]
-            found.append(ImportedDocument(name=name, facts=len(times), changed_at=max(times)))
-        return ImportedDocuments(project=project, documents=found)
+            documents.append(ImportedDocument(name=name, facts=len(times), changed_at=max(times)))
+        return ImportedDocuments(project=project, documents=documents)
 
     return await ctx.database.read(read)
 
@@ -79,7 +79,7 @@ async def list_documents(ctx: Context, request: ListDocuments) -> ImportedDocume
 async def list_all_names(
     ask: Callable[[ListDocuments], Awaitable[ImportedDocuments]], project: str | None
 ) -> list[str]:
-    """The names on all pages of a project's documents."""
+    """Return the names of all of a project's documents, reading every page."""
     pages = [await ask(ListDocuments(project=project))]
     while pages[-1].next is not None:
         pages.append(await ask(ListDocuments(project=project, cursor=pages[-1].next)))
@@ -87,15 +87,21 @@ async def list_all_names(
 
 
 class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
-    """End what documents said."""
+    """End the facts of imported documents."""
 
     names: Annotated[
         list[fields.Key],
-        Meta(description="Their names, as the list has them.", min_length=1, max_length=limits.IMPORT_FILES_MAX),
+        Meta(
+            description="Document names, as shown by `cortex document list`.",
+            min_length=1,
+            max_length=limits.IMPORT_FILES_MAX,
+        ),
     ]
     project: fields.Project | None = None
-    dry_run: Annotated[bool, Meta(description="Only say how many facts would end.")] = False
-    missing: Annotated[bool, Meta(description="Their files are gone: import them again if they come back.")] = False
+    dry_run: Annotated[bool, Meta(description="Only count the facts that would end.")] = False
+    missing: Annotated[
+        bool, Meta(description="Treat the files as deleted, so that their facts return if they are imported again.")
+    ] = False
 
 
 @operation(
@@ -110,9 +116,9 @@ class EndDocuments(Request[ImportedDocuments], frozen=True, kw_only=True):
     confined=True,
 )
 async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocuments:
-    """End the facts that were imported from documents, as when those are deleted.
+    """Mark the facts from imported documents as no longer true.
 
-    The answer has how many of each. Their history stays: what was true before is found by its time.
+    Reports the number of facts for each document. Their history is kept, so `as_of` still finds them.
     """
     project = fields.project_name(ctx, request.project)
     now = ctx.now()

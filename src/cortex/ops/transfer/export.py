@@ -1,4 +1,4 @@
-"""Facts as JSON lines, as CSV or as a folder of Markdown: what `import` reads back."""
+"""Export of facts as JSON lines, CSV or a folder of Markdown, all of which `import` can read."""
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
@@ -24,7 +24,7 @@ from cortex.settings.project_detection import USER
 
 EXPORT_PROGRESS_FACTS = 1_000
 
-# Cortex wrote these itself, and a spreadsheet leaves them as they are.
+# These columns need no protection against spreadsheet formulas, because Cortex generates their values.
 _UNGUARDED_COLUMNS = frozenset({"id", "seq", "revision", "valid_from", "valid_until", "recorded_at", "retired_at"})
 _OTHER_PROJECTS = "SELECT name FROM project WHERE name != ?"
 _IS_LAST_REVISION = (
@@ -34,7 +34,7 @@ _IS_LAST_REVISION = (
 
 
 class ExportReport(Struct, frozen=True, kw_only=True):
-    """How many facts were exported, and where to (null: streamed)."""
+    """The number of facts exported, and the output path (null if streamed)."""
 
     facts: int
     path: str | None
@@ -44,7 +44,7 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     """Export facts."""
 
     output: (
-        Annotated[fields.NewPath, Meta(description="File or folder to make; standard output unless given.")] | None
+        Annotated[fields.NewPath, Meta(description="The file or folder to create. Default: standard output.")] | None
     ) = None
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False
@@ -53,33 +53,33 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
     format: (
         Annotated[
             Literal["jsonl", "csv", "markdown"],
-            Meta(description="Unless given: csv if `output` ends in .csv, else jsonl."),
+            Meta(description="The format. Default: csv if `output` ends in .csv, otherwise jsonl."),
         ]
         | None
     ) = None
     history: Annotated[bool, Meta(description="Include earlier revisions and retracted facts.")] = False
     believed_only: Annotated[
-        bool, Meta(description="Leave out `retired`: the earlier and retracted texts in an export of all projects.")
+        bool, Meta(description="In an export of all projects, omit `retired` (earlier and retracted texts).")
     ] = False
 
     def nests_retired(self) -> bool:
-        """Whether this is the whole memory with a line for each believed fact."""
+        """Check whether this is a complete JSON lines export, whose lines carry retired revisions in a nested field."""
         narrowed = self.types or self.tags or self.believed_only
         return self.all_projects and self.choose_format() == "jsonl" and not (narrowed or self.history)
 
     def choose_format(self) -> str:
-        """The format that was given, or that the name of the output suggests."""
+        """Return the requested format, or infer it from the output's name."""
         output = (self.output or "").lower()
         return self.format or ("csv" if output.endswith(".csv") else "jsonl")
 
     def check(self) -> None:
-        """Raise Invalid for options that do not go together."""
+        """Raise Invalid for conflicting options."""
         if self.history and self.believed_only:
-            raise Invalid("--history and --believed-only contradict each other", "leave one of them out")
+            raise Invalid("--history and --believed-only cannot be combined", "leave one of them out")
         if self.format == "markdown" and self.output is None:
-            raise Invalid("an export as Markdown is a folder", "name a new one with --output")
+            raise Invalid("a Markdown export needs an output folder", "name a new one with --output")
         if self.format == "markdown" and self.history:
-            raise Invalid("an export as Markdown holds no earlier revisions", "use --history with jsonl or csv")
+            raise Invalid("a Markdown export cannot include earlier revisions", "use --history with jsonl or csv")
 
 
 @operation(
@@ -96,47 +96,48 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
 async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
     """Export facts as JSON lines, CSV or a folder of Markdown.
 
-    Everything that is believed, past and future facts too: what `import` reads back.
+    Includes all unretracted facts, past and future ones too. `import` can read the result.
     """
     names = fields.list_projects(ctx, request.project, every=request.all_projects)
-    if names is None and ctx.hides_user:  # other people's `user` facts, which an import would take for the owner's
+    # Omit other people's `user` facts, or an import would treat them as the owner's.
+    if names is None and ctx.hides_user:
         names = await ctx.database.read(lambda tx: tuple(str(name) for (name,) in tx.execute(_OTHER_PROJECTS, (USER,))))
-    narrow = fields.filters(ctx, names, request.types, request.tags)
+    filters = fields.filters(ctx, names, request.types, request.tags)
     if request.output is not None:
         target = Path(request.output)
         return await ctx.database.read(
-            lambda tx: ExportReport(facts=_write_target(tx, narrow, target, request, ctx), path=str(target.absolute()))
+            lambda tx: ExportReport(facts=_write_target(tx, filters, target, request, ctx), path=str(target.absolute()))
         )
     emit = ctx.emit
     if emit is None:
-        raise Invalid("there is nowhere to export to", "give `output`")
-    count = await ctx.database.read(lambda tx: max(_write_facts(tx, narrow, request, emit), default=0))
+        raise Invalid("the export has no destination", "pass `output`")
+    count = await ctx.database.read(lambda tx: max(_write_facts(tx, filters, request, emit), default=0))
     return ExportReport(facts=count, path=None)
 
 
-def _write_target(tx: Tx, narrow: lookup.Filters, target: Path, request: ExportFacts, ctx: Context) -> int:
+def _write_target(tx: Tx, filters: lookup.Filters, target: Path, request: ExportFacts, ctx: Context) -> int:
     if request.format == "markdown":
-        return export_markdown.write_folder(tx, narrow, target, ctx)
+        return export_markdown.write_folder(tx, filters, target, ctx)
     count = 0
     with files.new_file(target) as file:
-        for count in _write_facts(tx, narrow, request, file.write):
+        for count in _write_facts(tx, filters, request, file.write):
             if count % EXPORT_PROGRESS_FACTS == 0:
                 ctx.progress(count, 0, target.name)
     return count
 
 
 def _write_facts(
-    tx: Tx, narrow: lookup.Filters, request: ExportFacts, write: Callable[[bytes], object]
+    tx: Tx, filters: lookup.Filters, request: ExportFacts, write: Callable[[bytes], object]
 ) -> Iterator[int]:
-    """Write fact after fact, and yield how many are written."""
+    """Write the facts, yielding the running count after each one."""
     as_csv = request.choose_format() == "csv"
-    # Excel needs the byte order mark to read UTF-8. Writing nothing makes an empty memory a stream too.
+    # Excel needs the byte order mark to read UTF-8. An empty write starts the stream even if there are no facts.
     write(files.BOM + _join_cells(exported_facts.CSV_COLUMNS) if as_csv else b"")
-    condition, bindings = narrow.condition()
+    condition, bindings = filters.condition()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
-    retired = RetiredRevisions(tx, narrow) if request.nests_retired() else None
+    retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
     mark = partial(exporting.mark_for_export, decisions=exporting.read_all_decisions(tx))
-    # By `rev`, not as they arrived on this node: among equal dates that order decides which value a slot has.
+    # Order by `rev` instead of arrival, because that order decides a key's current value among equal dates.
     rows: Any = tx.execute(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
     )
@@ -165,9 +166,9 @@ def _join_cells(cells: Iterable[str]) -> bytes:
 
 def _encode_line(fact: Fact, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
-    del exported["objection"]  # votes have an export of their own, and older versions skip a line with an unknown key
-    del exported["pinned"]  # it is in `meta`
-    del exported["anchors"]  # their state is computed; what they cite is in `meta`
+    del exported["objection"]  # Votes are exported separately, and older versions skip lines with unknown keys.
+    del exported["pinned"]  # stored in `meta`
+    del exported["anchors"]  # computed from the records in `meta`
     if retired is not None and (revisions := retired.take(fact)):
         exported[exported_facts.RETIRED] = revisions
     return msgspec.json.encode(exported) + b"\n"

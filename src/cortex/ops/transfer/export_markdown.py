@@ -1,4 +1,4 @@
-"""Facts as a folder of Markdown: for each project what is true now, and its history in files of their own."""
+"""Export as a folder of Markdown, with each project's current facts and its history in separate files."""
 
 import hashlib
 import re
@@ -26,51 +26,54 @@ _NAME_CHARS_MAX = 40
 _RESERVED = re.compile(r"con|prn|aux|nul|com\d|lpt\d|agents|claude|gemini|cortex|template|")
 
 
-def write_folder(tx: Tx, narrow: lookup.Filters, target: Path, ctx: Context) -> int:
-    """Make the folder `target`, whole or not at all. Returns how many facts it has."""
-    condition, bindings = narrow.condition()
+def write_folder(tx: Tx, filters: lookup.Filters, target: Path, ctx: Context) -> int:
+    """Create the folder `target` atomically. Return the number of facts written."""
+    condition, bindings = filters.condition()
     rows = tx.execute(f"SELECT DISTINCT p.name {lookup.FROM} WHERE {condition} ORDER BY 1", bindings).fetchall()
     export_id, now, count = ctx.new_id(), effective_now(tx, ctx.now()), 0
     decisions = exporting.read_all_decisions(tx)
     with files.new_folder(target) as folder:
         for project in (str(name) for (name,) in rows):
-            for suffix, title, facts in _plan_files(tx, structs.replace(narrow, projects=(project,)), now, decisions):
+            for suffix, title, facts in _plan_files(tx, structs.replace(filters, projects=(project,)), now, decisions):
                 text = exported.format_file(exported.ExportHeader(project, export_id), project + title, facts)
-                files.write_whole(folder / f"{_file_stem(project)}{suffix}.md", text.encode())
+                files.write_whole(folder / f"{_choose_file_stem(project)}{suffix}.md", text.encode())
                 count += len(facts)
                 ctx.progress(count, 0, target.name)
     return count
 
 
 def _plan_files(
-    tx: Tx, narrow: lookup.Filters, now: str, decisions: dict[str, FactDecisions]
+    tx: Tx, filters: lookup.Filters, now: str, decisions: dict[str, FactDecisions]
 ) -> Iterator[tuple[str, str, list[Fact]]]:
-    """The files of a project. The history sorts first: of a slot's values from one instant the last imported holds."""
+    """Yield the suffix, title and facts of each file of a project.
+
+    History files must sort first, because the last imported of a key's values with the same start time becomes current.
+    """
     current: set[str] = set()
-    for number, facts in enumerate(_split(lookup.all_facts(tx, narrow, TimeView(now)), decisions), start=1):
+    for number, facts in enumerate(_split_into_files(lookup.all_facts(tx, filters, TimeView(now)), decisions), start=1):
         current.update(fact.id for fact in facts)
         facts.sort(key=lambda fact: (fact.type, fact.thread or "", fact.seq or 0))
         yield "" if number == 1 else f".part-{number:03}", "", facts
-    others = (fact for fact in lookup.all_facts(tx, narrow, TimeView(None)) if fact.id not in current)
-    for number, facts in enumerate(_split(others, decisions), start=1):
+    others = (fact for fact in lookup.all_facts(tx, filters, TimeView(None)) if fact.id not in current)
+    for number, facts in enumerate(_split_into_files(others, decisions), start=1):
         yield f".history-{number:03}", ": no longer true, or not yet", facts
 
 
-def _split(facts: Iterable[Fact], decisions: dict[str, FactDecisions]) -> Iterator[list[Fact]]:
-    held: list[Fact] = []
+def _split_into_files(facts: Iterable[Fact], decisions: dict[str, FactDecisions]) -> Iterator[list[Fact]]:
+    chunk: list[Fact] = []
     size = 0
     for fact in facts:
-        held.append(exporting.mark_for_export(fact, decisions))
-        size += len(msgspec.json.encode(held[-1]))
-        if len(held) == EXPORT_FILE_FACTS or size >= EXPORT_FILE_BYTES:
-            yield held
-            held, size = [], 0
-    if held:
-        yield held
+        chunk.append(exporting.mark_for_export(fact, decisions))
+        size += len(msgspec.json.encode(chunk[-1]))
+        if len(chunk) == EXPORT_FILE_FACTS or size >= EXPORT_FILE_BYTES:
+            yield chunk
+            chunk, size = [], 0
+    if chunk:
+        yield chunk
 
 
-def _file_stem(project: str) -> str:
-    """A name that is valid on every system, and that no other project has even where letter case does not count."""
+def _choose_file_stem(project: str) -> str:
+    """Return a file name that is valid on every system and unique per project, even on case-insensitive ones."""
     plain = re.sub(r"[^\w-]+", "-", project.lower()).strip("-")[:_NAME_CHARS_MAX]
     if plain == project and not _RESERVED.fullmatch(plain):
         return plain

@@ -1,7 +1,7 @@
-"""Retired revisions inside the lines of a whole export.
+"""Retired revisions, nested inside the lines of a complete export.
 
-Search ranks by word statistics that count them, so a restored memory needs them to give the same answers. They cannot
-have lines of their own, because programs take each line for a believed fact.
+Search ranking uses word statistics that include them, so a restored database needs them to give the same results. They
+cannot have their own lines, because programs treat every line as an unretracted fact.
 """
 
 import math
@@ -16,20 +16,20 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory import lookup
 from cortex.memory.model import Fact
 
-# Half of what an import reads, so that a line survives being rewritten by another JSON encoder.
+# Half of the import limit, so that a line still fits after another JSON encoder rewrites it.
 _LINE_BYTES_MAX = limits.IMPORT_LINE_BYTES_MAX // 2
 _FIELDS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "actor")
 
 
 class RetiredRevisions:
-    """Spreads retracted facts evenly over the lines of their own project, so that filtering by project stays safe."""
+    """Retired revisions, spread evenly over the lines of their own project so that filtering by project is safe."""
 
-    def __init__(self, tx: Tx, narrow: lookup.Filters) -> None:
+    def __init__(self, tx: Tx, filters: lookup.Filters) -> None:
         self._tx = tx
         self._lines_left: Counter[str] = Counter()
         self._retracted: defaultdict[str, deque[str]] = defaultdict(deque)
         self._revised: set[str] = set()
-        condition, bindings = narrow.condition()
+        condition, bindings = filters.condition()
         rows = tx.execute(
             "SELECT r.fact_id, (SELECT name FROM project WHERE id = r.project_id), count(*), count(r.retired_at)"
             f" {lookup.FROM} WHERE {condition} GROUP BY r.fact_id ORDER BY r.fact_id",
@@ -44,7 +44,7 @@ class RetiredRevisions:
                 self._revised.add(fact_id)
 
     def take(self, fact: Fact) -> list[msgspec.Raw]:
-        """A share of the retracted facts, then the earlier revisions of `fact`. Those that do not fit are left out."""
+        """Return the revisions to nest in a fact's line: some retracted facts, then its own. Omit any that overflow."""
         waiting = self._retracted[fact.project]
         share = math.ceil(len(waiting) / self._lines_left[fact.project])
         self._lines_left[fact.project] -= 1

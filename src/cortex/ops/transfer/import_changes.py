@@ -1,4 +1,4 @@
-"""Revisions that a file causes, recorded with the file so that a later import can tell them from those of others."""
+"""Revisions caused by an imported file, recorded so that a later import can tell them from other changes."""
 
 from collections.abc import Sequence
 from typing import ClassVar
@@ -18,7 +18,7 @@ from cortex.ops.transfer.import_task import ImportTask
 
 
 class ImportedChange(Struct, frozen=True):
-    """A new fact, or with `if_revision` the next revision of the fact `new.id`, or with `retract` its end."""
+    """A new fact or, with `if_revision`, a revision of the fact `new.id`. With `retract`, its retraction."""
 
     new: RevisionContent
     if_revision: int | None = None
@@ -26,7 +26,10 @@ class ImportedChange(Struct, frozen=True):
 
 
 class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_changes_imported"):
-    """Changes and a finished run. In the ledger they are the `position` entries before that of the run."""
+    """The command that applies a file's changes and records a finished run.
+
+    In the ledger, the changes are the `position` entries directly before the run's entry.
+    """
 
     order: ClassVar[Order] = "gossip"
 
@@ -36,7 +39,7 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
     def apply(self, tx: Tx, log: LogAppender) -> int:
         duplicates = 0
         for new in (change.new for change in self.changes if change.new.pinned and change.if_revision is None):
-            pins.add_pin(tx, log, new.id, new.project)  # first, since the changes must directly precede the run
+            pins.add_pin(tx, log, new.id, new.project)  # Pin first, because the changes must directly precede the run.
         for change in self.changes:
             if change.if_revision is None:
                 duplicates += facts.insert(tx, log, change.new).duplicate
@@ -51,20 +54,20 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
 
 
 async def commit_changes(task: ImportTask, run: ImportRun, changes: Sequence[ImportedChange]) -> None:
-    """Write and count changes; in a dry run, only count them."""
+    """Write and count changes. A dry run only counts them."""
     ctx = task.ctx
     for start in range(0, len(changes), limits.IMPORT_BATCH_FACTS):
-        some = tuple(changes[start : start + limits.IMPORT_BATCH_FACTS])
-        step = structs.replace(run, id=ctx.new_id(), salt=ctx.new_salt(), project=some[0].new.project)
-        command = FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=step, changes=some)
+        batch = tuple(changes[start : start + limits.IMPORT_BATCH_FACTS])
+        step = structs.replace(run, id=ctx.new_id(), salt=ctx.new_salt(), project=batch[0].new.project)
+        command = FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=step, changes=batch)
         duplicates = 0 if task.request.dry_run else await ctx.journal.commit(command)
-        revised = sum(change.if_revision is not None for change in some)
+        revised = sum(change.if_revision is not None for change in batch)
         task.revised += revised
         task.duplicates += duplicates
-        task.stored += len(some) - revised - duplicates
+        task.stored += len(batch) - revised - duplicates
 
 
 def find_entries(tx: Tx, run: ImportRun) -> set[tuple[int, int]]:
-    """The places in the ledger of the changes that earlier imports of the same file made."""
+    """Find the ledger positions of the changes that earlier imports of the same file made."""
     rows = tx.execute("SELECT log, idx, position FROM import_run WHERE format = ? AND name = ?", (run.format, run.name))
     return {(log, place) for log, idx, count in rows for place in range(idx - count, idx)}

@@ -1,7 +1,7 @@
-"""Agents and votes of an earlier Cortex's file, put into the votes log: the server signs for them, each counts once.
+"""Import of agents and votes from a Cortex 4 database into the votes log. The server signs for these agents.
 
-The ids of their events are made from the file's digest: an import that goes on, or is made again, finds what is there.
-An imported agent gets a name that nobody has here. Nothing in the file proves who voted, so it must speak for nobody.
+Event ids derive from the file's digest, so a resumed or repeated import counts each vote once. An imported agent gets
+an unused name, because nothing in the file proves who voted, and it must not impersonate an existing agent.
 """
 
 import itertools
@@ -44,10 +44,10 @@ _SUFFIX_CHARS = 8
 
 
 class TrustImported(Struct, frozen=True, kw_only=True):
-    """What came of the agents and votes of an earlier file; those `known` were here from an import before.
+    """The result of importing agents and votes from an earlier Cortex's database.
 
-    `findings` are of its chained tables. `notes` says which agents are called otherwise here, `skips` which votes were
-    left out; both show the first of them.
+    The `_known` counts are those already imported before. `findings` are the checks of its hash-chained tables. `notes`
+    lists the first renamed agents, and `skips` the first votes that were left out.
     """
 
     findings: list[ChainFinding]
@@ -61,15 +61,15 @@ class TrustImported(Struct, frozen=True, kw_only=True):
 
     @property
     def tampered(self) -> bool:
-        """Whether a chained table has a row that does not fit. One that could not be checked may be in order."""
-        return any(found.first_bad is not None for found in self.findings)
+        """Whether a hash-chained table has an invalid row. A table that could not be checked does not count."""
+        return any(finding.first_bad is not None for finding in self.findings)
 
 
 @dataclass(slots=True)
 class VotesImport:
-    """The agents and votes of one file on their way into the log, and what came of them so far."""
+    """The state of importing one file's agents and votes."""
 
-    found: OldTrust
+    source: OldTrust
     digest: bytes
     label: str
     allow_secret: bool
@@ -79,20 +79,20 @@ class VotesImport:
     votes_known: int = 0
     skips: list[Skip] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
-    # What each agent of the file is called here.
+    # The local name of each agent in the file.
     names: dict[str, str] = field(default_factory=dict)
-    # Up to which number names with a suffix are taken.
+    # The highest numeric suffix used so far for each name.
     numbers: dict[str, int] = field(default_factory=dict)
     in_file: frozenset[str] = field(init=False)
 
     def __post_init__(self) -> None:
-        self.in_file = frozenset(agent.name for agent in self.found.agents)
+        self.in_file = frozenset(agent.name for agent in self.source.agents)
 
     def report(self) -> TrustImported:
-        """What came of it."""
-        skips = [*self.found.skips, *self.skips]
+        """Build the report for this import."""
+        skips = [*self.source.skips, *self.skips]
         return TrustImported(
-            findings=self.found.chains,
+            findings=self.source.chains,
             agents=self.agents,
             agents_known=self.agents_known,
             votes=self.votes,
@@ -104,17 +104,17 @@ class VotesImport:
 
     @property
     def voted(self) -> frozenset[int | str]:
-        """The facts, by their ids in the file, that have votes."""
-        return frozenset(vote.fact for vote in self.found.votes)
+        """The file's ids of the facts that have votes."""
+        return frozenset(vote.fact for vote in self.source.votes)
 
     def event_id(self, log: Log, *parts: str) -> str:
-        """The id of the event that something in the file becomes in a log."""
+        """Derive a stable event id from the log, the file and `parts`."""
         return ids.uuid8("\n".join(("cortex/imported", log.origin, self.digest.hex(), *parts)))
 
 
 @dataclass(frozen=True, slots=True)
-class _Named:
-    """An agent and what it is called here, None where it cannot be; `is_new` where it was registered just now."""
+class _NamedAgent:
+    """An imported agent and its local name, or None if it could not be registered. `is_new` means just registered."""
 
     agent: OldAgent
     name: str | None
@@ -122,8 +122,8 @@ class _Named:
 
 
 @dataclass(frozen=True, slots=True)
-class _Cast:
-    """A vote on its way: on which fact here, by which agent here, and the salt of its reason."""
+class _PendingVote:
+    """A vote to cast, with its local fact id, its local agent name, and the salt for its reason."""
 
     old: OldVote
     fact: str
@@ -131,212 +131,216 @@ class _Cast:
     salt: bytes
 
 
-async def import_votes(ctx: Context, taking: VotesImport, facts: Facts) -> None:
-    """Register the agents and cast the votes. `facts` has the ids here by those in the file.
+async def import_votes(ctx: Context, state: VotesImport, facts: Facts) -> None:
+    """Register the agents and cast the votes. `facts` maps the file's fact ids to local ids.
 
-    Begins the votes log where there is none, unless there is nothing to put into it.
+    Creates the votes log if needed, unless the file has no agents.
     """
-    if not taking.found.agents:
+    if not state.source.agents:
         return
     await signing.ensure_log(ctx)
-    # Another process may have rotated keys that were read before.
+    # Drop cached keys, which another process may have rotated.
     ctx.keyring.forget()
-    for agents in _batches(taking.found.agents, IMPORT_OLD_AGENTS_BATCH):
-        _note_agents(taking, await _register(ctx, taking, agents))
+    for agents in _split_batches(state.source.agents, IMPORT_OLD_AGENTS_BATCH):
+        _note_agents(state, await _register(ctx, state, agents))
     done = 0
-    for votes in _batches(_castable(ctx, taking, facts), limits.VOTES_BATCH_MAX):
-        await _cast(ctx, taking, votes)
+    for votes in _split_batches(_select_votes(ctx, state, facts), limits.VOTES_BATCH_MAX):
+        await _cast_votes(ctx, state, votes)
         done += len(votes)
-        ctx.progress(done, len(taking.found.votes), taking.label)
+        ctx.progress(done, len(state.source.votes), state.label)
 
 
-def _batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def _split_batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     return (items[at : at + size] for at in range(0, len(items), size))
 
 
-async def _register(ctx: Context, taking: VotesImport, agents: Sequence[OldAgent]) -> list[_Named]:
+async def _register(ctx: Context, state: VotesImport, agents: Sequence[OldAgent]) -> list[_NamedAgent]:
     at = ctx.now()
 
-    def decide(tx: Tx) -> Proposal[list[_Named]]:
+    def decide(tx: Tx) -> Proposal[list[_NamedAgent]]:
         log = logs.require_log(tx)
-        named: dict[str, _Named] = {}
-        told: list[Signed] = []
+        named: dict[str, _NamedAgent] = {}
+        registrations: list[Signed] = []
         for agent in agents:
-            event_id = taking.event_id(log, "agent", agent.name)
+            event_id = state.event_id(log, "agent", agent.name)
             row: Any = tx.execute("SELECT kind, event FROM vote_ledger WHERE event_id = ?", (event_id,)).fetchone()
             name: str | None
             if row is None:
-                name = _free(ctx, tx, log, taking, agent.name, {one.name for one in named.values()})
-                held = ctx.keyring.server_key(log.origin, name)
-                told.append(_registration(log, held, event_id, at))
+                name = _choose_free_name(ctx, tx, log, state, agent.name, {one.name for one in named.values()})
+                key = ctx.keyring.server_key(log.origin, name)
+                registrations.append(_sign_registration(log, key, event_id, at))
             else:
-                name = _registered(*row)
-            named[agent.name] = _Named(agent, name, is_new=row is None)
-        return Proposal(EventsOrdered(at=at, events=tuple(told)), lambda tx, applied: [*named.values()])
+                name = _read_registered_name(*row)
+            named[agent.name] = _NamedAgent(agent, name, is_new=row is None)
+        return Proposal(EventsOrdered(at=at, events=tuple(registrations)), lambda tx, applied: [*named.values()])
 
     return await ctx.journal.commit_events(decide)
 
 
-def _registration(log: Log, held: EventSigner, event_id: str, at: str) -> Signed:
+def _sign_registration(log: Log, key: EventSigner, event_id: str, at: str) -> Signed:
     event = AgentRegistered(
         admin=None,
-        agent=held.name,
+        agent=key.name,
         at=at,
         custody="server",
         id=event_id,
-        key=held.public,
+        key=key.public,
         log=log.origin,
         projects=["*"],
         trust="untrusted",
         v=events.VERSION,
     )
-    return sign(event, held)
+    return sign(event, key)
 
 
-def _registered(kind: str, event: str | None) -> str | None:
-    """Who was registered by an event; None for an event that somebody else put there under this id."""
+def _read_registered_name(kind: str, event: str | None) -> str | None:
+    """Return the agent that an event registered, or None if an unrelated event has this id."""
     members: dict[str, Any] = json.loads(event) if kind == "agent" and event is not None else {}
     return members["agent"] if members.get("custody") == "server" else None
 
 
-def _free(ctx: Context, tx: Tx, log: Log, taking: VotesImport, wanted: str, given: set[str | None]) -> str:
-    """The name that an agent of the file gets: its own where nobody has it here, else with a number after it."""
-    others = {name.lower() for name in given if name is not None} | {ctx.caller.actor.lower()}
+def _choose_free_name(
+    ctx: Context, tx: Tx, log: Log, state: VotesImport, preferred: str, assigned: set[str | None]
+) -> str:
+    """Choose an imported agent's local name: its own if that is unused, otherwise with a numeric suffix."""
+    others = {name.lower() for name in assigned if name is not None} | {ctx.caller.actor.lower()}
     others |= list_key_agents(tx)
 
-    def taken(name: str) -> bool:
+    def is_taken(name: str) -> bool:
         known = tx.execute("SELECT 1 FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,)).fetchone() is not None
-        # Whoever imports, and whoever has a key of its own here, may vote under that name later.
+        # Also reserve the importer's name and names with a local signing key, which may vote later.
         own = files.stat_or_none(agent_keys.agent_path(ctx.keyring.home, log.origin, name)) is not None
         return known or own or name.lower() in others
 
-    if refuse_secrets.holds_secret(wanted):
-        wanted = "agent"
-    if wanted not in {".", ".."} and not taken(wanted):
-        return wanted
-    stem = (wanted.strip(".") or "agent")[: limits.AGENT_CHARS_MAX - _SUFFIX_CHARS]
-    for number in itertools.count(taking.numbers.get(stem, 2)):
+    if refuse_secrets.holds_secret(preferred):
+        preferred = "agent"
+    if preferred not in {".", ".."} and not is_taken(preferred):
+        return preferred
+    stem = (preferred.strip(".") or "agent")[: limits.AGENT_CHARS_MAX - _SUFFIX_CHARS]
+    for number in itertools.count(state.numbers.get(stem, 2)):
         name = f"{stem}-{number}"
-        if name not in taking.in_file and not taken(name):
-            taking.numbers[stem] = number
+        if name not in state.in_file and not is_taken(name):
+            state.numbers[stem] = number
             return name
-    raise AssertionError("numbers do not end")
+    raise AssertionError("unreachable: the counter is infinite")
 
 
-def _note_agents(taking: VotesImport, named: list[_Named]) -> None:
-    for one in named:
-        old = place_name(one.agent.old_name)
-        if one.name is None:
-            taking.skips.append(Skip(f"agent {old}", "the id that it would be registered under stands for another"))
+def _note_agents(state: VotesImport, named: list[_NamedAgent]) -> None:
+    for entry in named:
+        old = place_name(entry.agent.old_name)
+        if entry.name is None:
+            state.skips.append(Skip(f"agent {old}", "its registration id is already used by another event"))
             continue
-        taking.names[one.agent.name] = one.name
-        taking.agents += one.is_new
-        taking.agents_known += not one.is_new
-        if one.name != one.agent.name:
-            taking.notes.append(f"the agent {old!r} is called {one.name!r} here: it is not the one of its name here")
-        elif one.name != one.agent.old_name:
-            taking.notes.append(f"the agent {old!r} is called {one.name!r} here")
+        state.names[entry.agent.name] = entry.name
+        state.agents += entry.is_new
+        state.agents_known += not entry.is_new
+        if entry.name != entry.agent.name:
+            state.notes.append(
+                f"the agent {old!r} was imported as {entry.name!r}, to keep it apart from the local agent of that name"
+            )
+        elif entry.name != entry.agent.old_name:
+            state.notes.append(f"the agent {old!r} was imported as {entry.name!r}")
 
 
-def _castable(ctx: Context, taking: VotesImport, facts: Facts) -> list[_Cast]:
-    """The votes on what was imported, the earliest first: where two texts became one fact, the last one stays."""
-    votes: list[_Cast] = []
-    for old in sorted(taking.found.votes, key=lambda vote: vote.at or ""):
-        fact, agent = facts.get(old.fact), taking.names.get(old.agent)
+def _select_votes(ctx: Context, state: VotesImport, facts: Facts) -> list[_PendingVote]:
+    """Select the votes to cast, earliest first. If two texts became one fact, keep each agent's last vote."""
+    votes: list[_PendingVote] = []
+    for old in sorted(state.source.votes, key=lambda vote: vote.at or ""):
+        fact, agent = facts.get(old.fact), state.names.get(old.agent)
         if fact is None:
-            taking.skips.append(_skipped(old, "its fact was not imported"))
+            state.skips.append(_make_skip(old, "its fact was not imported"))
         elif agent is None:
-            taking.skips.append(_skipped(old, "its agent was not imported"))
+            state.skips.append(_make_skip(old, "its agent was not imported"))
         else:
-            votes.append(_Cast(old, fact, agent, ctx.new_salt()))
+            votes.append(_PendingVote(old, fact, agent, ctx.new_salt()))
     last = {(vote.fact, vote.agent): vote for vote in votes}
     castable = []
     for vote in votes:
         if last[vote.fact, vote.agent] is not vote:
-            taking.skips.append(_skipped(vote.old, "its agent voted again, later, on a fact that says the same"))
-        elif told := _secret(vote.old, taking):
-            taking.skips.append(_skipped(vote.old, told))
+            state.skips.append(_make_skip(vote.old, "its agent voted again later, on a duplicate of this fact"))
+        elif problem := _describe_secret(vote.old, state):
+            state.skips.append(_make_skip(vote.old, problem))
         else:
             castable.append(vote)
     return castable
 
 
-def _secret(old: OldVote, taking: VotesImport) -> str | None:
-    """That the reason of a vote holds a secret, None where it does not or may."""
+def _describe_secret(old: OldVote, state: VotesImport) -> str | None:
+    """Return an error message if a vote's reason contains a secret that is not allowed."""
     try:
-        refuse_secrets.check_reason(old.reason, allow_secret=taking.allow_secret)
+        refuse_secrets.check_reason(old.reason, allow_secret=state.allow_secret)
     except Sensitive as error:
         return error.message
     return None
 
 
-def _skipped(old: OldVote, reason: str) -> Skip:
+def _make_skip(old: OldVote, reason: str) -> Skip:
     return Skip(f"{old.table}, {old.agent} on fact {place_name(str(old.fact))}", reason)
 
 
-async def _cast(ctx: Context, taking: VotesImport, votes: Sequence[_Cast]) -> None:
+async def _cast_votes(ctx: Context, state: VotesImport, votes: Sequence[_PendingVote]) -> None:
     """Cast votes in one transaction."""
     at = ctx.now()
 
     def decide(tx: Tx) -> Proposal[tuple[int, list[Skip]]]:
         log = logs.require_log(tx)
-        told: list[tuple[_Cast, Signed]] = []
+        ballots: list[tuple[_PendingVote, Signed]] = []
         skips: list[Skip] = []
-        keys = {name: _server_key(ctx, tx, log, name) for name in {vote.agent for vote in votes}}
+        keys = {name: _find_server_key(ctx, tx, log, name) for name in {vote.agent for vote in votes}}
         for vote in votes:
-            event_id = taking.event_id(log, "vote", vote.fact, vote.agent)
+            event_id = state.event_id(log, "vote", vote.fact, vote.agent)
             if tx.execute("SELECT 1 FROM vote_ledger WHERE event_id = ?", (event_id,)).fetchone() is not None:
                 continue
-            signed = _signed(tx, log, vote, keys[vote.agent], event_id, at)
+            signed = _sign_vote(tx, log, vote, keys[vote.agent], event_id, at)
             if isinstance(signed, str):
-                skips.append(_skipped(vote.old, signed))
+                skips.append(_make_skip(vote.old, signed))
             else:
-                told.append((vote, signed))
+                ballots.append((vote, signed))
 
         def answer(tx: Tx, applied: list[Applied]) -> tuple[int, list[Skip]]:
-            for vote, signed in told:
+            for vote, signed in ballots:
                 keep_reason(tx, signed.event.id, vote.fact, vote.salt, reason_of(vote.old))
-            return len(told), skips
+            return len(ballots), skips
 
-        return Proposal(EventsOrdered(at=at, events=tuple(signed for _, signed in told)), answer)
+        return Proposal(EventsOrdered(at=at, events=tuple(signed for _, signed in ballots)), answer)
 
     counted, skips = await ctx.journal.commit_events(decide)
-    taking.votes += counted
-    taking.votes_known += len(votes) - counted - len(skips)
-    taking.skips += skips
+    state.votes += counted
+    state.votes_known += len(votes) - counted - len(skips)
+    state.skips += skips
 
 
-def _server_key(ctx: Context, tx: Tx, log: Log, name: str) -> EventSigner | None:
-    """The key that the server signs with for an agent, if it still may."""
-    held = ctx.keyring.key_for(log.origin, name)
-    if held is None or held.custody != "server":
+def _find_server_key(ctx: Context, tx: Tx, log: Log, name: str) -> EventSigner | None:
+    """Return the key with which the server signs for an agent, if that key is still valid."""
+    key = ctx.keyring.key_for(log.origin, name)
+    if key is None or key.custody != "server":
         return None
     valid = tx.execute(
         "SELECT 1 FROM vote_key WHERE public = ? AND agent = ? AND until_idx IS NULL",
-        (bytes.fromhex(held.public), name),
+        (bytes.fromhex(key.public), name),
     )
-    return held if valid.fetchone() is not None else None
+    return key if valid.fetchone() is not None else None
 
 
-def _signed(tx: Tx, log: Log, vote: _Cast, held: EventSigner | None, event_id: str, at: str) -> Signed | str:
-    """The vote as the server signs it, or why it cannot be cast."""
-    if held is None:
-        return f"the server has no valid key of {vote.agent} any more"
+def _sign_vote(tx: Tx, log: Log, vote: _PendingVote, key: EventSigner | None, event_id: str, at: str) -> Signed | str:
+    """Sign a vote with the server's key for its agent, or return the reason why it cannot be cast."""
+    if key is None:
+        return f"the server no longer has a valid key for {vote.agent}"
     try:
-        on = vote_target.find_target(tx, vote.fact, EVERYWHERE)
+        target = vote_target.find_target(tx, vote.fact, EVERYWHERE)
     except (NotFound, Retracted) as error:
         return error.message
     event = Ballot(
         agent=vote.agent,
         at=at,
-        author=on.author,
-        fact=on.fact,
-        fact_digest=on.digest.hex(),
+        author=target.author,
+        fact=target.fact,
+        fact_digest=target.digest.hex(),
         id=event_id,
-        key=held.public,
+        key=key.public,
         log=log.origin,
         reason_digest=events.reason_digest(vote.salt, reason_of(vote.old)).hex(),
         v=events.VERSION,
         vote=vote.old.vote,
     )
-    return sign(event, held)
+    return sign(event, key)

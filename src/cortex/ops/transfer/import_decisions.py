@@ -1,4 +1,4 @@
-"""What a user revised, retracted, ended or forgot stays so when an unchanged part of a file is imported again."""
+"""Protection of a user's edits, so that re-importing an unchanged part does not undo a revision or removal."""
 
 import hashlib
 from collections import defaultdict
@@ -17,40 +17,43 @@ from cortex.memory.import_marks import FilePart
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops import fields
 
-# Imports of schema 14 left no ledger entry when they ended a section, but they ended it at the time of recording.
+# Before schema 15, an import that ended a section left no ledger entry. Such an end is recognized by matching its time
+# of recording.
 _MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"
 _ENDED_NOW_SECONDS = 300
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = ?)"
 
 
 class UserDecisions:
-    """Finds the decisions on the parts of one import's files."""
+    """A lookup of the user's decisions about the parts of the imported files."""
 
     def __init__(self, key: NodeKey, actor: str) -> None:
         self._key, self._actor = key, actor
-        # By project and hash of a part, the facts with such a revision that is no longer current.
+        # Maps a project and a part's hash to the facts with a matching revision that is no longer current.
         self._retired: dict[tuple[str, bytes], list[str]] = defaultdict(list)
         self._read_until: dict[str, str] = {}
 
     def check(self, tx: Tx, all_new: list[RevisionContent], now: str) -> list[RevisionContent | str]:
-        """For each part the fact to store, or the reason for skipping it."""
+        """Return, for each part, the fact to store or the reason to skip it."""
         for project in {new.project for new in all_new}:
             self._read_retired(tx, project)
         secret = import_marks.derive_secret(self._key) if value(tx, "SELECT 1 FROM forgotten_part") else None
         results = []
         for new in all_new:
             result = self._find_decision(tx, new, now)
-            if secret and import_marks.find_forgotten(tx, import_marks.compute_mark(secret, _part(new)), new.project):
+            if secret and import_marks.find_forgotten(
+                tx, import_marks.compute_mark(secret, _to_file_part(new)), new.project
+            ):
                 result = "it was forgotten here"
             is_open = result is None or restored_facts.is_known(tx, new, now, self._actor)
             results.append(new if is_open or result is None else result)
         return results
 
     def clear_marks(self, tx: Tx, all_new: tuple[RevisionContent, ...]) -> None:
-        """Delete the marks of parts that the user stores again."""
+        """Delete the "forgotten" marks of parts that the user is storing again."""
         if secret := import_marks.derive_secret(self._key):
             for new in all_new:
-                mark = import_marks.compute_mark(secret, _part(new))
+                mark = import_marks.compute_mark(secret, _to_file_part(new))
                 rows = [(mark, fact_id) for fact_id in import_marks.find_forgotten(tx, mark, new.project)]
                 tx.executemany("DELETE FROM forgotten_part WHERE mark = ? AND fact_id = ?", rows)
 
@@ -60,22 +63,22 @@ class UserDecisions:
             f" WHERE {_IN_PROJECT} AND r.retired_at > ? ORDER BY r.retired_at",
             (project, self._read_until.get(project, "")),
         )
-        for retired_at, fact_id, *said in rows:
-            self._retired[project, _hash(FilePart(*said))].append(fact_id)
+        for retired_at, fact_id, *values in rows:
+            self._retired[project, _hash_part(FilePart(*values))].append(fact_id)
             self._read_until[project] = retired_at
 
     def _find_decision(self, tx: Tx, new: RevisionContent, now: str) -> RevisionContent | str | None:
-        part = _part(new)
-        found = dict.fromkeys(self._retired.get((new.project, _hash(part)), ()))
-        histories = [history for fact_id in found if (history := lookup.history(tx, fact_id))]
-        if isinstance(new, RestoredFact):  # its id says which fact it is, and its revisions are merged by that
+        part = _to_file_part(new)
+        fact_ids = dict.fromkeys(self._retired.get((new.project, _hash_part(part)), ()))
+        histories = [history for fact_id in fact_ids if (history := lookup.history(tx, fact_id))]
+        if isinstance(new, RestoredFact):  # A restored fact is identified by its id, not by its text.
             endings = restored_facts.derive_endings(new.origin_id, new.project)
             own = [history[-1] for history in histories if history[-1].id.endswith(endings)]
             is_retracted = own and not new.retracted and all(fact.retired_at for fact in own)
             return "it was retracted here" if is_retracted else None
         histories = [history for history in histories if any(_has_same_details(new, one) for one in history)]
         if not histories:
-            return _check_slot(tx, new)
+            return _check_key_replaced(tx, new)
         history = max(histories, key=lambda each: (each[0].key == new.key, each[0].recorded_at))
         last = history[-1]
         if _was_imported_since(tx, last):
@@ -83,23 +86,23 @@ class UserDecisions:
         is_ended_by_import = part.is_section and _is_ended_by_import(tx, history)
         if last.retired_at is not None and not is_ended_by_import:
             return "it was retracted here"
-        is_reworded = _part(last).identify() != part.identify()
+        is_reworded = _to_file_part(last).identify() != part.identify()
         has_ended = last.valid_until is not None and last.valid_until <= now
         if has_ended and not is_ended_by_import:
             return "it was ended here"
         if part.is_section and is_reworded and (is_ended_by_import or history[0].key != new.key):
             return _repeat_revision(new, last)
         if is_ended_by_import or not (is_reworded or not _has_same_details(new, last) or last.key != history[0].key):
-            return _check_slot(tx, new)
+            return _check_key_replaced(tx, new)
         return f"it was revised here (fact {last.id[-8:]})"
 
 
-def _part(fact: Fact | RevisionContent) -> FilePart:
+def _to_file_part(fact: Fact | RevisionContent) -> FilePart:
     meta = fields.as_stored(fact)["meta"] if isinstance(fact, Fact) else fact.meta
     return FilePart(fact.content, fact.key, fact.source, meta, fact.thread, fact.seq)
 
 
-def _hash(part: FilePart) -> bytes:
+def _hash_part(part: FilePart) -> bytes:
     return hashlib.blake2b(part.identify(), digest_size=16).digest()
 
 
@@ -108,8 +111,8 @@ def _has_same_details(new: RevisionContent, fact: Fact) -> bool:
     return is_same_start and (new.type, new.valid_until) == (fact.type, fact.valid_until)
 
 
-def _list_slot(tx: Tx, project: str, key: str | None) -> list[Any]:
-    """The first revisions of the facts with a key, the newest first."""
+def _list_key_values(tx: Tx, project: str, key: str | None) -> list[Any]:
+    """List the first revisions of the facts with this key, newest first."""
     return tx.execute(
         "SELECT r.recorded_at, r.source, r.content, r.log, r.idx, r.fact_id FROM revision AS r"
         f" WHERE {_IN_PROJECT} AND r.key = ? AND r.number = 1 ORDER BY r.recorded_at DESC, r.id DESC",
@@ -122,15 +125,15 @@ def _is_imported(tx: Tx, row: Any, source: str | None) -> bool:
 
 
 def _was_imported_since(tx: Tx, last: Fact) -> bool:
-    """Whether the part had another text after the decision, which ends the decision."""
+    """Check whether the part was imported with a different text after the decision, which cancels the decision."""
     decided_at = last.retired_at or last.recorded_at
-    slot = _list_slot(tx, last.project, last.key) if last.key else []
+    slot = _list_key_values(tx, last.project, last.key) if last.key else []
     return any(row[0] > decided_at and _is_imported(tx, row, last.source) for row in slot)
 
 
-def _check_slot(tx: Tx, new: RevisionContent) -> str | None:
-    """A value that the user stored under the key of an imported one is a revision too."""
-    slot = _list_slot(tx, new.project, new.key) if new.key else []
+def _check_key_replaced(tx: Tx, new: RevisionContent) -> str | None:
+    """Return a reason to skip the part if the user stored a newer value under its key."""
+    slot = _list_key_values(tx, new.project, new.key) if new.key else []
     imported = next((row for row in slot if _is_imported(tx, row, new.source)), None)
     if imported is None or imported is slot[0] or imported[2] != new.content:
         return None
@@ -153,8 +156,8 @@ def _is_ended_by_import(tx: Tx, history: list[Fact]) -> bool:
 
 
 def _repeat_revision(new: RevisionContent, revised: Fact) -> RestoredFact:
-    """A section that moved or came back takes the user's revision along, since its earlier fact ends."""
-    said = fields.as_stored(revised)
-    kept = {name: said[name] for name in ("content", "type", "tags", "confidence")}
-    last = structs.asdict(structs.replace(new, salt=random_bytes.random_block(), **kept))
+    """Apply the user's revision to a section that moved or came back, because the section's earlier fact ends."""
+    values = fields.as_stored(revised)
+    edited = {name: values[name] for name in ("content", "type", "tags", "confidence")}
+    last = structs.asdict(structs.replace(new, salt=random_bytes.random_block(), **edited))
     return RestoredFact(**last, origin_id=new.id, earlier=(new,), retracted=False, keep_ending=True)

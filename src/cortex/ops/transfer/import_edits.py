@@ -1,4 +1,4 @@
-"""Importing exported Markdown: a merge of what was exported, what the file says now, and what the memory says now."""
+"""Import of exported Markdown, as a three-way merge of the export, the edited file and the database."""
 
 import asyncio
 from functools import cached_property
@@ -23,29 +23,30 @@ from cortex.settings.project_detection import USER
 
 
 async def import_edits(task: ImportTask) -> None:
-    """Revise the facts that were edited, and store those that the memory lacks."""
+    """Revise the facts that were edited in the file, and store the new ones."""
     file = await asyncio.to_thread(exported.parse_file, task.path, task.request.read_options())
     run = await asyncio.to_thread(task.new_run, file.header.export)
     changes, removed = await task.ctx.database.read(lambda tx: _Merge(tx, task, file, run).plan())
     await import_changes.commit_changes(task, run, changes)
-    if task.request.end_missing and not task.report().lost:  # an item with a damaged id only looks deleted
+    # After a loss, an item with a damaged id may only appear deleted.
+    if task.request.end_missing and not task.report().lost:
         task.ended = await document_updates.end_facts(task.ctx, removed, dry_run=task.request.dry_run)
     elif removed:
-        task.notice(f"still believed, though no longer in the file: {counted(len(removed), 'fact')}; see --end-missing")
+        task.notice(f"still current, but no longer in the file: {counted(len(removed), 'fact')}; see --end-missing")
 
 
 class _Merge:
-    """Decides what one file changes, in one snapshot of the memory."""
+    """The merge of one file with one snapshot of the database."""
 
     def __init__(self, tx: Tx, task: ImportTask, file: ExportedFile, run: ImportRun) -> None:
         self._tx, self._task, self._file, self._run = tx, task, file, run
         self._now = task.ctx.now()
         self._project = file.header.project if task.request.project is None else task.project
-        # Facts that an item without an id repeats: only their comment was deleted.
+        # Facts that match an item without an id, which means that only the item's id comment was deleted.
         self._repeated: set[str] = set()
 
     def plan(self) -> tuple[list[ImportedChange], list[Fact]]:
-        """The changes, and the facts whose items were deleted."""
+        """Return the changes, and the facts whose items were deleted from the file."""
         changes = [change for entry in self._task.count_remarks(self._file.entries) if (change := self._merge(entry))]
         may_end_user = self._task.request.all_projects or self._task.project == USER
         removed = [
@@ -54,7 +55,7 @@ class _Merge:
             for fact in (self._find_history(fact_id) or [])[-1:]
             if fact.retired_at is None and (fact.valid_until is None or fact.valid_until > self._now)
             if fact.id not in self._repeated and (fact.project != USER or may_end_user)
-            if checksums(fact)[0] == checksum or fact.revision in self._own_revisions(fact.id)
+            if checksums(fact)[0] == checksum or fact.revision in self._find_own_revisions(fact.id)
         ]
         return changes, removed
 
@@ -77,17 +78,20 @@ class _Merge:
         new = self._task.accept(entry, self._now)
         if new is None:
             return None
-        if (known := facts.find_duplicate(self._tx, new, self._now, self._task.ctx.caller.actor)) is None:
-            kept = self._task.respect_decisions(self._tx, [(entry.where, new)], self._now)
-            return ImportedChange(new) if kept else None
-        self._repeated.add(known)
+        if (duplicate := facts.find_duplicate(self._tx, new, self._now, self._task.ctx.caller.actor)) is None:
+            accepted = self._task.respect_decisions(self._tx, [(entry.where, new)], self._now)
+            return ImportedChange(new) if accepted else None
+        self._repeated.add(duplicate)
         self._task.duplicates += 1
         return None
 
     def _revise(self, item: ExportedItem, history: list[Fact]) -> ImportedChange | None:
         fact, edits = history[-1], self._find_edits(item, history)
         if edits is None:
-            reason = f"fact {fact.id[-8:]} was also revised in the memory: export again, and repeat the edit there"
+            reason = (
+                f"fact {fact.id[-8:]} was also revised in the database: export again, and repeat the edit in the new "
+                "file"
+            )
             self._task.skip(item.where, reason)
             return None
         if not edits:
@@ -101,7 +105,7 @@ class _Merge:
         return None if new is None else ImportedChange(structs.replace(new, id=fact.id), fact.revision)
 
     def _find_edits(self, item: ExportedItem, history: list[Fact]) -> dict[str, Any] | None:
-        """The fields that the file changes. None if somebody else changed one of them too."""
+        """Return the fields that the file changes, or None if one of them was also changed in the database."""
         edits: dict[str, Any] = {}
         written, stored = checksums(item), {fact.revision: checksums(fact) for fact in history}
         for group, names in enumerate(FIELD_GROUPS):
@@ -109,17 +113,17 @@ class _Merge:
             current, base = values[history[-1].revision], item.checksums[group]
             if written[group] == current:
                 continue
-            own = self._own_revisions(history[-1].id)
+            own = self._find_own_revisions(history[-1].id)
             changed_by = max(number for number, value in values.items() if value != values.get(number - 1))
             if changed_by not in own:
                 if written[group] in {base, *(values[number] for number in own)}:
-                    continue  # the file is only older than the memory
+                    continue  # The file is merely older than the database.
                 if current != base:
                     return None
             edits |= {name: getattr(item, name) for name in names}
         return edits
 
-    def _own_revisions(self, fact_id: str) -> set[int]:
+    def _find_own_revisions(self, fact_id: str) -> set[int]:
         rows: Any = self._tx.execute("SELECT number, log, idx FROM revision WHERE fact_id = ?", (fact_id,)).fetchall()
         return {number for number, log, idx in rows if (log, idx) in self._own_entries}
 
@@ -128,7 +132,7 @@ class _Merge:
         return import_changes.find_entries(self._tx, self._run)
 
     def _find_history(self, fact_id: str, origin_id: str = "") -> list[Fact] | None:
-        """The revisions of an exported fact, or of its copy here. Empty if it was forgotten, None if it is unknown."""
+        """Return the revisions of an exported fact or its local copy: empty if forgotten, None if unknown."""
         row: Any = self._tx.execute(
             "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?", (fact_id,)
         ).fetchone()
@@ -143,7 +147,7 @@ class _Merge:
 
     @cached_property
     def _copies(self) -> dict[str, str]:
-        """The facts of the project that came from another memory, by their ids there."""
+        """The project's facts that were imported from another database, keyed by their original ids."""
         if not self._task.ctx.reach.includes(self._project):
             return {}
         if self._project not in self._task.copies:

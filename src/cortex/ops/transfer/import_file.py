@@ -1,4 +1,4 @@
-"""Importing one plain file in batches, each a transaction, so that an interrupted import can go on."""
+"""Import of one file in batches, one transaction each, so that an interrupted import can resume."""
 
 import asyncio
 import itertools
@@ -31,7 +31,7 @@ from cortex.ops.transfer.import_task import ImportTask
 
 
 async def import_file(task: ImportTask) -> FileImported:
-    """Import a file. What goes wrong with it is in its report, and stops no other file."""
+    """Import a file. Errors go into its report and do not stop other files."""
     try:
         for warning in [] if task.request.dry_run else await write_guard.read_warnings(task.ctx):
             task.notice(warning)
@@ -46,27 +46,27 @@ async def import_file(task: ImportTask) -> FileImported:
     except CortexError as error:
         return task.report(str(error))
     except OSError as error:
-        return task.report(f"it cannot be read ({error.strerror})")
+        return task.report(f"cannot read the file ({error.strerror})")
     if not task.report().parts:
-        task.notice("it holds no text")
+        task.notice("the file contains no text")
     return task.report()
 
 
 def _choose_format(task: ImportTask) -> str:
     files.check_size(task.path)
-    form = task.format or importers.detect(task.path, task.request.read_options())
-    # `--format markdown` made the export, so it is a natural thing to say of it when importing.
-    may_be_export = form in {"markdown", "obsidian"} or (form == "text" and not task.format)
-    return exported.FORMAT if may_be_export and exported.is_export(task.path) else form
+    file_format = task.format or importers.detect(task.path, task.request.read_options())
+    # An export made with `--format markdown` is likely to be imported with the same option.
+    may_be_export = file_format in {"markdown", "obsidian"} or (file_format == "text" and not task.format)
+    return exported.FORMAT if may_be_export and exported.is_export(task.path) else file_format
 
 
-def _read(task: ImportTask) -> Iterator[Entry]:
+def _read_entries(task: ImportTask) -> Iterator[Entry]:
     return importers.read(task.path, task.format, name=task.name, options=task.request.read_options())
 
 
 async def _import_entries(task: ImportTask) -> None:
-    entries: Iterator[Entry] = task.count_remarks(_read(task))
-    # Before the file is hashed: a reader refuses one past its limit at the first entry.
+    entries: Iterator[Entry] = task.count_remarks(_read_entries(task))
+    # Read the first entry before hashing the file, so that the reader can reject an oversized file early.
     entries = itertools.chain(await asyncio.to_thread(list, itertools.islice(entries, 1)), entries)
     document = await document_updates.begin_update(task) if task.format in markdown.FORMATS else None
     if document is not None:
@@ -84,12 +84,12 @@ async def _import_entries(task: ImportTask) -> None:
 
 
 async def _begin_run(task: ImportTask) -> ImportRun:
-    """A new run, or the interrupted one that read the same bytes in the same way: only there do positions agree."""
+    """Start a run, or resume an interrupted one with the same bytes and options, so that its position is valid."""
     request = task.request
     flags = (request.project is None, request.all_projects, request.allow_secret, request.restore_forgotten)
-    way = (__version__, request.read_options(), *flags)
-    run = await asyncio.to_thread(task.new_run, repr(way))
-    in_use = os.access(f"{task.path}-wal", os.F_OK)  # the digest of a database misses its write-ahead log
+    variant = (__version__, request.read_options(), *flags)
+    run = await asyncio.to_thread(task.new_run, repr(variant))
+    in_use = os.access(f"{task.path}-wal", os.F_OK)  # A database's digest does not cover its write-ahead log.
     if task.ctx.reach.limited or request.dry_run or in_use:
         return run
     before = await task.ctx.database.read(
@@ -99,13 +99,13 @@ async def _begin_run(task: ImportTask) -> ImportRun:
 
 
 class _BatchWriter:
-    """Moves a run through the entries of its file."""
+    """The writer that advances an import run through its file's entries."""
 
     def __init__(self, task: ImportTask, run: ImportRun) -> None:
         self.run = run
         self._task = task
         self._recorded = run.position > 0
-        # Hashes of what a dry run would have stored, so that it counts a repetition as an import does.
+        # Hashes of the facts that a dry run would have stored, so that it counts duplicates as a real import does.
         self._rehearsed: set[int] = set()
 
     async def write_all(self, entries: Iterator[Entry]) -> None:
@@ -123,7 +123,7 @@ class _BatchWriter:
                 self.run,
                 position=self.run.position + len(batch),
                 skipped=self.run.skipped + len(batch) - len(new),
-                finished=last and (task.trust is None or not task.trust.found.agents),  # else votes follow
+                finished=last and (task.trust is None or not task.trust.source.agents),  # otherwise the votes come next
             )
             await self._write(run, new, now)
             task.stored, task.duplicates = self.run.stored, self.run.duplicates
@@ -132,13 +132,13 @@ class _BatchWriter:
     async def commit(self, run: ImportRun, new: tuple[RevisionContent, ...], now: str) -> None:
         ctx = self._task.ctx
         if ctx.reach.limited:
-            # Never gone on with: what it leaves out may be in reach of the next caller with the same file.
+            # Never resume this run, because the next caller may have access to projects that this one skipped.
             run = structs.replace(run, finished=True)
         self.run = await ctx.journal.commit(ImportAdvanced(actor=ctx.caller.actor, at=now, run=run, facts=new))
         self._recorded = True
 
     async def _replay(self, entries: Iterator[Entry]) -> None:
-        """Pass the entries before the interruption. Its losses are found again, since nobody has seen a report."""
+        """Skip the entries before the interruption, but count their losses again, because no report was shown."""
         done = itertools.islice(entries, self.run.position)
         while batch := await asyncio.to_thread(batches.next_batch, done):
             if self.run.skipped:
@@ -160,7 +160,7 @@ class _BatchWriter:
 
     def _skip_forgotten(self, tx: Tx, entry: Entry) -> Entry:
         if isinstance(entry, Item) and entry.origin is not None:
-            with suppress(CortexError):  # a project out of reach is refused, and reported, by `accept`
+            with suppress(CortexError):  # `accept` reports an inaccessible project.
                 project = fields.project_name(self._task.ctx, self._task.choose_project(entry))
                 if restored_facts.was_forgotten(tx, entry.origin.id, project):
                     return Skip(entry.where, "it was forgotten here; --restore-forgotten stores it again", loss=False)
@@ -170,63 +170,67 @@ class _BatchWriter:
         read, stored = self._task.ctx.database.read, 0
         counted = restored_facts.list_counted(new)
         if len(counted) < len(new):
-            self._task.notice("facts that are retracted in the export are retracted here too, and not counted")
+            self._task.notice("facts that are retracted in the export are imported as retracted, and are not counted")
         if self._task.request.dry_run:
             before = len(self._rehearsed)
-            await read(lambda tx: self._rehearsed.update(map(_identity, self._unknown(tx, counted, now))))
+            await read(lambda tx: self._rehearsed.update(map(_hash_fact, self._filter_new(tx, counted, now))))
             stored = len(self._rehearsed) - before
-        # A file without news leaves no trace, in the ledger either.
-        elif self._recorded or await read(lambda tx: any(self._unknown(tx, new, now))):
+        # A file with nothing new writes nothing, not even a ledger entry.
+        elif self._recorded or await read(lambda tx: any(self._filter_new(tx, new, now))):
             await self.commit(run, new, now)
             if self._task.request.restore_forgotten:
                 await self._task.ctx.database.write(lambda tx: self._task.decisions.clear_marks(tx, new))
             return
         self.run = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + len(counted) - stored)
 
-    def _unknown(self, tx: Tx, new: Sequence[RevisionContent], now: str) -> Iterator[RevisionContent]:
+    def _filter_new(self, tx: Tx, new: Sequence[RevisionContent], now: str) -> Iterator[RevisionContent]:
         return (fact for fact in new if not restored_facts.is_known(tx, fact, now, self._task.ctx.caller.actor))
 
 
-def _identity(fact: RevisionContent) -> int:
+def _hash_fact(fact: RevisionContent) -> int:
     times = (fact.dated and fact.valid_from, fact.valid_until)
     return hash((fact.project, fact.type, fact.key, fact.thread, fact.seq, fact.content, times))
 
 
 async def _read_trust(task: ImportTask) -> CortexError | None:
-    """Read the agents and votes of an earlier Cortex's file. What is wrong with them does not keep its facts out."""
+    """Read the agents and votes of a Cortex 4 database. Return an error instead of raising, so its facts import."""
     if task.format != "cortex4":
         return None
     if task.ctx.settings.is_private_file:
-        task.notice("private facts take no votes, so none are imported for them")
+        task.notice("private facts cannot have votes, so no votes are imported")
         return None
     if task.ctx.reach.limited or task.ctx.caller.grant.agent is not None:
-        # Agents are those of the whole memory, and their votes are not this agent's.
-        task.skip("agents and votes", "they come with a key to all projects that is no agent's", loss=False)
+        # Agents belong to the entire database, and a key bound to one agent may not vote for others.
+        task.skip(
+            "agents and votes",
+            "importing them needs an API key for all projects that is not bound to an agent",
+            loss=False,
+        )
         return None
     try:
-        found = await asyncio.to_thread(cortex4_votes.read, task.path)
+        old_trust = await asyncio.to_thread(cortex4_votes.read, task.path)
     except CortexError as error:
         return error
-    if found.agents or found.skips or found.chains:
-        task.trust = VotesImport(found, task.file_digest, task.path.name, task.request.allow_secret)
+    if old_trust.agents or old_trust.skips or old_trust.chains:
+        task.trust = VotesImport(old_trust, task.file_digest, task.path.name, task.request.allow_secret)
     return None
 
 
-async def _find_voted_facts(task: ImportTask, wanted: frozenset[int | str]) -> dict[int | str | float, str]:
-    """The facts that entries of an earlier Cortex's file are here, by their ids there."""
-    here: dict[int | str | float, str] = {}
+async def _find_voted_facts(task: ImportTask, voted_ids: frozenset[int | str]) -> dict[int | str | float, str]:
+    """Map the Cortex 4 ids of the facts with votes to their local ids."""
+    local_ids: dict[int | str | float, str] = {}
 
     def look_up(tx: Tx, batch: list[Entry]) -> None:
         now = task.ctx.now()
         for item in (entry for entry in batch if isinstance(entry, Item)):
             old_id = cortex4_facts.id_of(item)
-            if old_id is None or old_id not in wanted or old_id in here:
+            if old_id is None or old_id not in voted_ids or old_id in local_ids:
                 continue
             with suppress(CortexError):  # it was reported as skipped
-                if found := facts.find_duplicate(tx, task.decide(item, now), now, task.ctx.caller.actor):
-                    here[old_id] = found
+                if fact_id := facts.find_duplicate(tx, task.decide(item, now), now, task.ctx.caller.actor):
+                    local_ids[old_id] = fact_id
 
-    entries = _read(task) if wanted else iter(())
+    entries = _read_entries(task) if voted_ids else iter(())
     while batch := await asyncio.to_thread(batches.next_batch, entries):
         await task.ctx.database.read(partial(look_up, batch=batch))
-    return here
+    return local_ids

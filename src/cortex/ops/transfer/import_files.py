@@ -1,4 +1,4 @@
-"""Importing files: other memories, documents, dialogues, an earlier Cortex."""
+"""The operation that imports files: exports of other memories, documents, conversations and Cortex 4 databases."""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,7 +23,7 @@ from cortex.ops.transfer.import_sources import import_sources
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
 
-# The key of a section begins with the name of its file and `#`; the thread of a dialogue is that name.
+# A section's fact key starts with its file's name and `#`. A conversation's thread is the file's name.
 _IS_KNOWN = (
     "SELECT EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND key >= ?2 || '#' AND key < ?2 || '$')"
     " OR EXISTS (SELECT 1 FROM revision WHERE project_id = ?1 AND thread = ?2)"
@@ -42,21 +42,22 @@ _IS_KNOWN = (
     growing=True,
 )
 async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
-    """Import facts from files, folders and zip archives: notes, tables, chats, exports of this or other memories.
+    """Import facts from files, folders and zip archives.
 
-    The report accounts for each part of each file, and says whether any was lost. Duplicates are counted, not
-    stored again; an interrupted import goes on where it stopped.
+    Reads notes, tables, chats, and exports from Cortex or other memories. The report covers every part of each file and
+    says whether any was lost. Duplicates are counted but not stored again. An interrupted import resumes where it
+    stopped.
     """
     project = fields.project_name(ctx, request.project)
-    here = await asyncio.to_thread(document_names.naming_context, current_folder(), project, shared=False)
-    report = await import_sources(request, _LocalTarget(ctx, project, request), here, ctx.called)
+    naming = await asyncio.to_thread(document_names.naming_context, current_folder(), project, shared=False)
+    report = await import_sources(request, _LocalTarget(ctx, project, request), naming, ctx.called)
     return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
 
 
 async def embed_imported(ctx: Context) -> int:
-    """Embed what was stored, where no other part of this process does. Returns how much is pending still.
+    """Embed the imported facts, unless a background thread will. Return the number still pending.
 
-    What was imported is kept though the embedder fails: a search says so then.
+    If the embedder fails, the facts stay imported, and searches report that they are pending.
     """
     if ctx.caller.alone:
         await ctx.semantic_index.settle_if_possible(ctx.progress)
@@ -69,7 +70,7 @@ class _LocalTarget:
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
         ctx, show = self._ctx, self._ctx.progress
-        if len(sources) > 1:  # each label is a bar on the screen
+        if len(sources) > 1:  # Each label gets its own progress bar.
             ctx = replace(ctx, progress=lambda done, total, _: show(done, total, "entries of this file"))
         reports = []
         router = FileRouter(ctx, self._project, self._request)

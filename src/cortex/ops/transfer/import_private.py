@@ -1,4 +1,4 @@
-"""Importing a file whose facts may be private: one pass for the shared file, and a second if any are."""
+"""Import of a file that may contain private facts: one pass for the shared facts, and a second for private ones."""
 
 import asyncio
 from collections.abc import Iterable, Iterator
@@ -23,14 +23,14 @@ _COUNTS = ("parts", "stored", "revised", "duplicates", "skipped", "lost", "ended
 
 
 class _WholeTask(ImportTask):
-    """Takes every entry of the file."""
+    """An import task that takes every entry of the file."""
 
     def decide(self, item: Item, now: str) -> RevisionContent:
         return super().decide(private_marks.remove_mark(item), now)
 
 
 class _PartTask(_WholeTask):
-    """Takes the private items of the file, or all other entries."""
+    """An import task that takes either the private items of the file or all other entries."""
 
     takes_private = keeps_user = is_private_page = left_private = False
 
@@ -56,18 +56,18 @@ class _PartTask(_WholeTask):
 
 
 class FileRouter:
-    """Imports the files of one request."""
+    """The importer for the files of one request, which sends each fact to the shared or the private database."""
 
     def __init__(self, ctx: Context, project: str, request: ImportFiles) -> None:
         self._ctx, self._project, self._request = ctx, project, request
         self.reviews = ImportedReviews()
-        # What the files of an import share, for the shared file and for the private one.
+        # The state shared by all files of an import: one copy for the shared database and one for the private.
         self._state: list[tuple[dict[str, dict[str, str]], UserDecisions, ImportedReviews]] = [
             ({}, UserDecisions(ctx.node_key, ctx.caller.actor), self.reviews) for _ in range(2)
         ]
 
     async def import_file(self, source: SourceFile) -> FileImported:
-        """Import each fact of a file where it belongs."""
+        """Import each fact of a file into the right database."""
         ctx, arguments = self._ctx, (source, self._project, self._request)
         if ctx.settings.is_private_file:
             return await import_file(_WholeTask(ctx, *arguments, *self._state[1]))

@@ -1,4 +1,4 @@
-"""What an import is asked to do, and its report."""
+"""The request and the report of an import."""
 
 from typing import Annotated, Literal
 
@@ -18,7 +18,7 @@ _OPTIONS_MAX = 64
 
 
 class Skipped(Struct, frozen=True, kw_only=True):
-    """An entry that was left out, where it stands in the file, and why. It is no `loss` if leaving it out is right."""
+    """A skipped entry, with its position in the file and the reason. `loss` is false if skipping it was intended."""
 
     where: str
     reason: str
@@ -26,12 +26,13 @@ class Skipped(Struct, frozen=True, kw_only=True):
 
 
 class FileImported(Struct, frozen=True, kw_only=True):
-    """What came of one file: `parts` = `stored` + `revised` + `duplicates` + `skipped` + `passages`.
+    """The result for one file: `parts` = `stored` + `revised` + `duplicates` + `skipped` + `passages`.
 
-    `passages` hold no text of their own. `lost` counts the skipped parts that are a loss; `skips` shows the first of
-    either kind. `projects` is where the facts went. `resumed_at` is where an interrupted import went on; the counts are
-    those of the whole of it. `ended` counts the facts of sections that are gone, `personal` those with personal data
-    that came this time. `trust` is what came of agents and votes, and whether the file's ledger still fits together.
+    `passages` are parts with no text of their own. `lost` counts the skipped parts that lose data, and `skips` lists
+    the first skipped parts. `projects` lists the projects that received facts. `resumed_at` is the position at which an
+    interrupted import resumed; the counts cover the entire import. `ended` counts the facts of deleted sections, and
+    `personal` the facts with personal data that this run read. `trust` reports on imported agents and votes, and on
+    whether the file's ledger is intact.
     """
 
     path: str
@@ -58,19 +59,19 @@ class FileImported(Struct, frozen=True, kw_only=True):
         return bool(self.error or self.lost or (self.trust and self.trust.tampered))
 
 
-def report_unread(path: str, form: str, *, error: str | None = None, ended: int = 0) -> FileImported:
-    """The report on a file that was refused, or is gone."""
+def report_unread(path: str, file_format: str, *, error: str | None = None, ended: int = 0) -> FileImported:
+    """Build the report for a file that was rejected or is missing."""
     return FileImported(
-        path=path, format=form, stored=0, duplicates=0, skipped=0, skips=[], resumed_at=0, projects=[], error=error,
-        ended=ended,
+        path=path, format=file_format, stored=0, duplicates=0, skipped=0, skips=[], resumed_at=0, projects=[],
+        error=error, ended=ended,
     )  # fmt: skip
 
 
 class ImportReport(Struct, frozen=True, kw_only=True):
-    """What came of an import, in all and for each file. `pending` counts facts that are not embedded yet.
+    """The result of an import, in total and per file. `pending` counts the facts that are not embedded yet.
 
-    `passed_over` is what was not read of folders and archives. `complete` is false if anything was lost. After a
-    `dry_run` the counts say what would come of it: nothing was changed.
+    `passed_over` lists the files in folders and archives that were not read. `complete` is false if anything was lost.
+    After a `dry_run`, nothing has changed and the counts show what would happen.
     """
 
     project: str
@@ -106,49 +107,49 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
             max_length=limits.IMPORT_FILES_MAX,
         ),
     ]
-    format: (
-        Annotated[str, Meta(description=f"One of {', '.join(importers.FORMATS)}; found out unless given.")] | None
-    ) = None
+    format: Annotated[str, Meta(description=f"One of {', '.join(importers.FORMATS)}. Default: detected.")] | None = None
     project: fields.Project | None = None
     end_missing: Annotated[
-        bool, Meta(description="End the facts of Markdown sections and files that are gone since the last import.")
+        bool, Meta(description="End the facts of Markdown sections and files deleted since the last import.")
     ] = False
-    dry_run: Annotated[bool, Meta(description="Only say what would come of it.")] = False
-    allow_secret: Annotated[bool, Meta(description="Import entries though they hold what looks like a secret.")] = False
-    all_projects: Annotated[bool, Meta(description="Put each fact into the project that it names, also `user`.")] = (
-        False
-    )
-    name: Annotated[_Option, Meta(description="What keys call the one file or folder; default: its path.")] | None = (
-        None
-    )
+    dry_run: Annotated[bool, Meta(description="Only report what would be imported.")] = False
+    allow_secret: Annotated[bool, Meta(description="Import entries even if they appear to contain a secret.")] = False
+    all_projects: Annotated[
+        bool, Meta(description="Put each fact in the project that its file names, even `user`.")
+    ] = False
+    name: (
+        Annotated[_Option, Meta(description="The name of the file or folder in fact keys. Default: its path.")] | None
+    ) = None
     encoding: Annotated[_Option, Meta(description="Encoding of the text, such as windows-1252.")] | None = None
     separator: Annotated[_Option, Meta(description="Separator of a CSV file, such as ; or tab.")] | None = None
     columns: Annotated[
         list[_Option],
-        Meta(description="FIELD=COLUMN, such as content=Note or date=2; also for keys.", max_length=_OPTIONS_MAX),
+        Meta(
+            description="Map a field to a column or JSON key, such as content=Note or date=2.", max_length=_OPTIONS_MAX
+        ),
     ] = []
     sheets: Annotated[list[_Option], Meta(description="Sheet of a workbook to read.", max_length=_OPTIONS_MAX)] = []
     date_order: Annotated[Literal["dmy", "mdy", "ymd"], Meta(description="How to read 01/02/03.")] | None = None
-    timezone: Annotated[_Option, Meta(description="Zone of times without an offset, such as Europe/Vienna.")] | None = (
-        None
-    )
+    timezone: (
+        Annotated[_Option, Meta(description="Time zone for times without an offset, such as Europe/Vienna.")] | None
+    ) = None
     restore_forgotten: Annotated[
-        bool, Meta(description="Also store parts whose facts were forgotten, retracted or revised here.")
+        bool, Meta(description="Import entries again even if you forgot, retracted or revised their facts.")
     ] = False
 
     def check(self) -> None:
-        """Raise Invalid for an unknown format, and for options that exclude each other."""
+        """Raise Invalid for an unknown format or conflicting options."""
         if self.format is not None and self.format not in importers.FORMATS:
-            raise Invalid(f"there is no format {self.format[:40]!r}", f"there are {', '.join(importers.FORMATS)}")
+            raise Invalid(f"unknown format {self.format[:40]!r}", f"use one of {', '.join(importers.FORMATS)}")
         if self.all_projects and self.project is not None:
-            raise Invalid("both a project and all projects are given", "give one of them")
+            raise Invalid("`project` and `all_projects` cannot be combined", "pass only one of them")
         if self.name is not None and len(self.paths) > 1:
-            raise Invalid("a name is for one file or folder", "import them one by one")
+            raise Invalid("`name` cannot be used with several paths", "import them one by one")
         fields.check_name("name", self.name)
         importers.check_options(self.read_options())
 
     def read_options(self) -> ReadOptions:
-        """The fields that concern readers."""
-        given = {name: getattr(self, name) for name in ReadOptions.__struct_fields__}
-        given.update({name: tuple(value) for name, value in given.items() if isinstance(value, list)})
-        return ReadOptions(**given)
+        """Return the options for the file readers."""
+        options = {name: getattr(self, name) for name in ReadOptions.__struct_fields__}
+        options.update({name: tuple(value) for name, value in options.items() if isinstance(value, list)})
+        return ReadOptions(**options)

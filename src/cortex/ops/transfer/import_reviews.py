@@ -1,4 +1,4 @@
-"""The review decisions in an export. They are written after its facts, since one can name a fact of a later file."""
+"""Import of review decisions. They are written after all facts, because one can refer to a fact in a later file."""
 
 from contextlib import suppress
 from functools import partial
@@ -21,7 +21,7 @@ from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 from cortex.ops.review.files import open_files
 from cortex.settings.project_detection import USER
 
-_NOT_A_PERSON = "review decisions are not imported: that needs the owner of the file or an admin API key"
+_NOT_A_PERSON = "review decisions were not imported: that needs the database's owner or an admin API key"
 _MALFORMED = "some review decisions cannot be read, so their facts may come up for review again"
 _FACTS = (
     f"SELECT r.fact_id, p.name, iif(instr(r.meta, 'imported'), r.meta ->> '$.imported.id', NULL) {lookup.FROM}"
@@ -30,7 +30,7 @@ _FACTS = (
 
 
 class _ArrivedFact(NamedTuple):
-    """`endings` are those of its id in the export, and of its id in the first memory that it came from."""
+    """An imported fact with decisions. `endings` are the endings of its id in the export and of its original id."""
 
     is_private: bool
     project: str
@@ -47,7 +47,7 @@ class ImportedReviews:
         self._arrived: list[_ArrivedFact] = []
 
     def collect(self, ctx: Context, item: Item, project: str) -> str | None:
-        """Remember the decisions of an item that goes into the file of `ctx`. Returns a notice if they are lost."""
+        """Collect the decisions of an item bound for the database of `ctx`. Return a notice if they must be dropped."""
         if isinstance(item, ExportedItem):
             fact_id, is_edited = item.id, checksums(item) != item.checksums
         elif item.origin is not None and not item.origin.retracted:
@@ -62,34 +62,36 @@ class ImportedReviews:
         decided.reviewed &= not is_edited
         first_id = origin.get("id") if isinstance(origin := meta.get("imported"), dict) else None
         endings = fact_id[-ENDING_DIGITS:], str(first_id or fact_id)[-ENDING_DIGITS:]
-        with suppress(CortexError):  # a project out of reach is reported with the fact
+        with suppress(CortexError):  # An inaccessible project is reported with the fact.
             place = ctx.settings.is_private_file, fields.project_name(ctx, project)
             self._arrived.append(_ArrivedFact(*place, endings, decided, item.content, item.valid_until))
         return None
 
     async def write(self, ctx: Context) -> None:
-        """Write the decisions about those facts that the memory has now."""
+        """Write the collected decisions for the facts that now exist."""
         if not self._arrived:
             return
         files = (await open_files(ctx)).contexts
-        projects = {one.project for one in self._arrived} | ({USER} if ctx.reach.includes(USER) else set())
+        projects = {arrived.project for arrived in self._arrived} | ({USER} if ctx.reach.includes(USER) else set())
         indexes = {
             own.settings.is_private_file: await own.database.read(partial(_index_facts, file=file, projects=projects))
             for file, own in enumerate(files)
         }
         facts, renamed = [], {}
-        for one in self._arrived:
-            index = indexes.get(one.is_private, {})
-            if fact := index.get((one.project, one.endings[0])) or index.get((one.project, one.endings[1])):
-                renamed[one.endings[0]] = fact
-                facts.append(DecidedFact(fact, one.decided, one.content, one.valid_until))
+        for arrived in self._arrived:
+            index = indexes.get(arrived.is_private, {})
+            if fact := index.get((arrived.project, arrived.endings[0])) or index.get(
+                (arrived.project, arrived.endings[1])
+            ):
+                renamed[arrived.endings[0]] = fact
+                facts.append(DecidedFact(fact, arrived.decided, arrived.content, arrived.valid_until))
         # The other fact of a link may have come with an earlier import.
         earlier = {ending: fact for index in indexes.values() for (_, ending), fact in index.items()}
         await carry_decisions(files, facts, earlier | renamed)
 
 
 def _index_facts(tx: Tx, file: int, projects: set[str]) -> dict[tuple[str, str], PlacedFact]:
-    """The facts by project and by the ending of their own id or of their origin's."""
+    """Index facts by project and by the ending of their own id or their original id."""
     index = {}
     rows: Any = tx.execute(_FACTS, (msgspec.json.encode(projects).decode(),))
     for fact_id, project, origin_id in rows:

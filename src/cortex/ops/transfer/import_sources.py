@@ -1,4 +1,4 @@
-"""An import as it runs where the files are, whether the memory is a file here or a node elsewhere."""
+"""The part of an import that runs on the machine with the files, for a local database or a remote server."""
 
 import asyncio
 import sys
@@ -20,50 +20,52 @@ from cortex.settings.document_naming import NamingContext, escape_name
 
 
 class ImportTarget(Protocol):
-    """The project of a memory that files are imported into."""
+    """The project that files are imported into, in a local database or on a server."""
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
-        """Import plain files. Returns a report for each, in their order."""
+        """Import plain files, and return a report for each in the same order."""
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
-        """Those of the names under which something was imported."""
+        """Return those names under which something has been imported."""
 
     async def list_documents(self) -> Sequence[str]:
-        """The names of all documents."""
+        """Return the names of all documents."""
 
     async def end_document(self, name: str) -> int:
-        """End the facts of a document. Returns how many."""
+        """End the facts of a document, and return their number."""
 
 
 async def import_sources(
-    request: ImportFiles, target: ImportTarget, here: NamingContext, names: Mapping[str, str]
+    request: ImportFiles, target: ImportTarget, naming: NamingContext, names: Mapping[str, str]
 ) -> ImportReport:
-    """Import what a request names. `names` has what keys call uploaded files."""
-    with SourceFiles(here, request.format, request.read_options()) as found:
+    """Import the paths of a request. `names` maps uploaded files to their names in fact keys."""
+    with SourceFiles(naming, request.format, request.read_options()) as source_files:
         await asyncio.to_thread(
-            found.collect, request.paths, {request.paths[0]: request.name} if request.name else names
+            source_files.collect, request.paths, {request.paths[0]: request.name} if request.name else names
         )
-        sources, doubles = await _keep_known_names(found, target)
+        sources, extra_names = await _keep_known_names(source_files, target)
         imported = await _import_readable([source for source in sources if source.error is None], request, target)
         reports = []
         for source in sources:
             file = report_unread("", request.format or "", error=source.error) if source.error else next(imported)
-            ended = [await target.end_document(name) for name in doubles.get(source.name, ()) if not file.error]
+            ended = [await target.end_document(name) for name in extra_names.get(source.name, ()) if not file.error]
             error = file.error and escape_name(file.error.replace(source.path, source.shown))
             reports.append(structs.replace(file, path=source.shown, error=error, ended=file.ended + sum(ended)))
-        documents = await target.list_documents() if found.folders else ()
-        for name, shown in (await asyncio.to_thread(_find_deleted, found.folders, documents)).items():
+        documents = await target.list_documents() if source_files.folders else ()
+        for name, shown in (await asyncio.to_thread(_find_deleted, source_files.folders, documents)).items():
             if request.end_missing:
                 reports.append(report_unread(shown, "markdown", ended=await target.end_document(name)))
             else:
-                found.passed_over.append(SkippedFile(path=shown, reason="gone, but still believed; see --end-missing"))
-    return sum_reports(here.project, reports, found.passed_over, dry_run=request.dry_run)
+                source_files.passed_over.append(
+                    SkippedFile(path=shown, reason="deleted, but its facts are still current; see --end-missing")
+                )
+    return sum_reports(naming.project, reports, source_files.passed_over, dry_run=request.dry_run)
 
 
 async def _import_readable(
     sources: Sequence[SourceFile], request: ImportFiles, target: ImportTarget
 ) -> Iterator[FileImported]:
-    """A report for each file. Decision records that another of them supersedes are ended instead of imported."""
+    """Import files and return their reports. A decision record that another file supersedes is ended instead."""
     notes = {source.name: Path(source.path) for source in sources if source.format in {None, *markdown.FORMATS}}
     superseded = await asyncio.to_thread(successors.find_superseded, notes, request.read_options())
     reports = await target.import_files([source for source in sources if source.name not in superseded])
@@ -79,7 +81,7 @@ async def _import_readable(
 def sum_reports(
     project: str, reports: list[FileImported], passed_over: list[SkippedFile], *, dry_run: bool
 ) -> ImportReport:
-    """The report of an import from those of its files."""
+    """Combine the reports of all files."""
     return ImportReport(
         project=project,
         parts=sum(file.parts for file in reports),
@@ -99,35 +101,38 @@ def sum_reports(
     )
 
 
-async def _keep_known_names(found: SourceFiles, target: ImportTarget) -> tuple[list[SourceFile], dict[str, list[str]]]:
-    """The files under the names that the memory knows them by, and the further names of those it knows twice."""
+async def _keep_known_names(
+    source_files: SourceFiles, target: ImportTarget
+) -> tuple[list[SourceFile], dict[str, list[str]]]:
+    """Rename files to the names under which they were imported before. Also return any extra names they have."""
     sources: list[SourceFile] = []
-    doubles: dict[str, list[str]] = {}
-    for start in range(0, len(found.files), limits.IMPORT_FILES_MAX):
-        some = found.files[start : start + limits.IMPORT_FILES_MAX]
-        candidates = [[source.name, *found.former_names(source)] for source in some]
-        asked = [name for names in candidates if len(names) > 1 for name in names]
-        known = await target.find_names(asked) if asked else set()
-        for source, names in zip(some, candidates, strict=True):
+    extra_names: dict[str, list[str]] = {}
+    for start in range(0, len(source_files.files), limits.IMPORT_FILES_MAX):
+        batch = source_files.files[start : start + limits.IMPORT_FILES_MAX]
+        candidates = [[source.name, *source_files.former_names(source)] for source in batch]
+        ambiguous = [name for names in candidates if len(names) > 1 for name in names]
+        known = await target.find_names(ambiguous) if ambiguous else set()
+        for source, names in zip(batch, candidates, strict=True):
             name, *others = [name for name in names if name in known] or [source.name]
             sources.append(structs.replace(source, name=name))
             if others:
-                doubles[name] = others
-    return sources, doubles
+                extra_names[name] = others
+    return sources, extra_names
 
 
 def _find_deleted(folders: Sequence[SourceFile], documents: Sequence[str]) -> dict[str, str]:
-    """The documents of these folders whose files are gone: their names, and how to show them."""
+    """Find the documents in these folders whose files were deleted. Map each name to its display path."""
     gone = {}
     for folder in folders:
         for name in documents:
             within = name.removeprefix(folder.name)
-            # In the root of a repository names have no prefix, so those from elsewhere are recognised by their form.
+            # Names in a repository's root have no prefix, so recognize documents from elsewhere by the form of their
+            # names.
             elsewhere = not folder.name and (":" in name or name.startswith(("~/", "/")))
             if not name.startswith(folder.name) or elsewhere or ".zip/" in within.lower():
                 continue
             spellings = [within]
-            with suppress(UnicodeError):  # then the percent signs are those of the file's own name
+            with suppress(UnicodeError):  # The percent signs are then literal, not escapes.
                 spellings.append(unquote(within, errors=sys.getfilesystemencodeerrors()).replace("\0", "%00"))
             if all(files.is_missing(Path(folder.path, spelling)) for spelling in spellings):
                 gone[name] = str(Path(folder.shown, within))

@@ -1,4 +1,4 @@
-"""The import of one file: where its entries go, and the count of what became of them."""
+"""The import of one file: the destination of each entry, and the counts for the report."""
 
 import hashlib
 from collections import Counter
@@ -33,7 +33,7 @@ _EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY})
 
 
 class ImportTask:
-    """One file on its way into the memory."""
+    """The state of one file's import."""
 
     def __init__(
         self,
@@ -50,29 +50,31 @@ class ImportTask:
         self.stored = self.revised = self.duplicates = self.passages = 0
         self.ended = self.personal = self.resumed_at = 0
         self.projects: set[str] = set()
-        # By project, the facts from other memories by their ids there. The files of an import share it.
+        # `copies` maps each project to its imported facts by original id. All files of an import share it.
         self.copies, self.decisions, self.reviews = copies, decisions, reviews
         # The SHA-256 of the file, once a run has begun. It is never stored.
         self.file_digest = b""
         self.skips: list[Skipped] = []
-        # The agents and votes of an earlier Cortex's file.
+        # The agents and votes of a Cortex 4 database.
         self.trust: VotesImport | None = None
         self._skipped_by_loss: Counter[bool] = Counter()
         self._notices: dict[str, None] = {}
 
     def skip(self, where: str, reason: str, *, loss: bool = True) -> None:
-        """Count an entry that is left out. Losses have room of their own in the report, so that nothing hides them."""
+        """Count a skipped entry. Losses have their own quota in the report, so harmless skips cannot crowd them out."""
         self._skipped_by_loss[loss] += 1
         if self._skipped_by_loss[loss] <= limits.IMPORT_SKIPS_SHOWN:
             self.skips.append(Skipped(where=where, reason=reason, loss=loss))
 
     def notice(self, text: str) -> None:
-        """Add a remark to the report, once."""
+        """Add a notice to the report, unless it is already listed."""
         if text not in self._notices:
-            self._notices[text if len(self._notices) < limits.IMPORT_SKIPS_SHOWN else "and further notes"] = None
+            self._notices[text if len(self._notices) < limits.IMPORT_SKIPS_SHOWN else "more notices were omitted"] = (
+                None
+            )
 
     def count_remarks(self, entries: Iterable[Entry]) -> Iterator[Item | Skip]:
-        """Count passages, and keep notices and review decisions. Yields the other entries."""
+        """Count passages, collect notices and review decisions, and yield the remaining entries."""
         for entry in entries:
             if isinstance(entry, Passage):
                 self.passages += 1
@@ -88,7 +90,7 @@ class ImportTask:
             self.notice(notice)
 
     def accept(self, entry: Entry, now: str) -> RevisionContent | None:
-        """The fact that an entry becomes. Without one, the entry is counted as skipped."""
+        """Convert an entry to a fact. If that fails, count the entry as skipped and return None."""
         if isinstance(entry, Skip):
             self.skip(entry.where, entry.reason, loss=entry.loss)
         if not isinstance(entry, Item):
@@ -103,29 +105,29 @@ class ImportTask:
         return fact
 
     def respect_decisions(self, tx: Tx, parts: list[tuple[str, RevisionContent]], now: str) -> list[RevisionContent]:
-        """The facts to store of these parts, each given with its place. Those that the user decided on are skipped."""
+        """Return the facts to store from (position, fact) pairs, skipping those that the user changed or removed."""
         all_new = [new for _, new in parts]
         if self.request.restore_forgotten:
             return all_new
-        kept = []
+        accepted = []
         for (where, new), result in zip(parts, self.decisions.check(tx, all_new, now), strict=True):
             if isinstance(result, str):
                 self.skip(where, f"{result}; --restore-forgotten stores it again", loss=False)
                 continue
             if result is not new:
                 self.notice(f"{where} was revised here, and keeps the revised text")
-            kept.append(result)
-        return kept
+            accepted.append(result)
+        return accepted
 
     def choose_project(self, item: Item) -> str:
-        """The project of an item. One that the request names overrides the file's."""
+        """Return an item's project. A project in the request overrides the one in the file."""
         return (item.project if self.request.project is None else None) or self.project
 
     def decide(self, item: Item, now: str) -> RevisionContent:
-        """Settle the fact of an item. Raises CortexError for one that cannot be stored."""
+        """Build the fact for an item. Raises CortexError if it cannot be stored."""
         if not item.meta or _EXPORT_KEYS.isdisjoint(item.meta):
             return self._decide(item, now)
-        meta = {name: given for name, given in item.meta.items() if name not in _EXPORT_KEYS}
+        meta = {name: value for name, value in item.meta.items() if name not in _EXPORT_KEYS}
         is_exported = item.origin is not None or isinstance(item, ExportedItem)
         new = self._decide(structs.replace(item, meta=meta or None), now)
         return structs.replace(new, pinned=is_exported and item.meta.get(PIN_EXPORT_KEY) is True)
@@ -134,31 +136,32 @@ class ImportTask:
         project = self.choose_project(item)
         if project == USER != self.project and not self.request.all_projects:
             # Facts in `user` appear in every project, so a file alone may not put them there.
-            raise Invalid(f"it names the scope {USER!r}: import it with --all-projects", "or give that project")
-        given = {name: getattr(item, name) for name in FACT_FIELDS}
-        given.update(tags=list(item.tags), project=project)
-        fact = NewFact(**given)
+            raise Invalid(
+                f"the entry is for the project {USER!r}: import it with --all-projects",
+                "or pass that project explicitly",
+            )
+        values = {name: getattr(item, name) for name in FACT_FIELDS}
+        values.update(tags=list(item.tags), project=project)
+        fact = NewFact(**values)
         fact.check()
         try:
             return decide(self.ctx, fact, now, allow_secret=self.request.allow_secret)
         except Sensitive:
             if {match.kind for match in credentials.find(self.name)} != {"random string"}:
                 raise
-        # The path of a download or of a temporary folder looks random. It is no reason to refuse what the file says.
+        # The path of a download or a temporary folder can look like a secret. Check again without the path.
         new = decide(self.ctx, fact, now, allow_secret=True)
-        unnamed = {name: (given[name] or "").removeprefix(self.name) for name in ("key", "source", "thread")}
+        unnamed = {name: (values[name] or "").removeprefix(self.name) for name in ("key", "source", "thread")}
         refuse_secrets.check_secrets(self.ctx, structs.replace(new, **unnamed), allow_secret=False)
         return new
 
     def new_run(self, variant: str) -> ImportRun:
-        """A run of this file from its beginning. `variant` sets it apart from other runs in the same format."""
+        """Create a run from the start of this file. `variant` distinguishes it from other runs in the same format."""
         try:
             with self.path.open("rb") as file:
                 self.file_digest = hashlib.file_digest(file, "sha256").digest()
         except OSError as error:
-            raise Unavailable(
-                f"{self.path} cannot be read ({error.strerror})", "give a file that you can read"
-            ) from None
+            raise Unavailable(f"cannot read {self.path} ({error.strerror})", "check its permissions") from None
         digest = b"" if self.request.dry_run else import_marks.hide_digest(self.ctx.node_key, self.file_digest)
         return ImportRun(
             id=self.ctx.new_id(), project=self.project, name=self.name, digest=digest, salt=self.ctx.new_salt(),
@@ -167,7 +170,7 @@ class ImportTask:
         )  # fmt: skip
 
     def report(self, error: str | None = None) -> FileImported:
-        """What came of the file so far."""
+        """Build the report for the file so far."""
         skipped = self._skipped_by_loss.total()
         return FileImported(
             path=str(self.path),
@@ -193,9 +196,10 @@ class ImportTask:
 def _decide_history(
     ctx: Context, item: Item, decide: Callable[[Item], RevisionContent], skip: Callable[[str, str], None]
 ) -> RevisionContent:
-    """The fact of an item, with its history if it has an origin.
+    """Build the fact for an item, with its history if it comes from an export.
 
-    An earlier revision that `decide` refuses, such as one with a secret, goes to `skip` and does not keep the fact out.
+    If `decide` rejects an earlier revision, for example because of a secret, that revision goes to `skip` and the fact
+    is still imported.
     """
     last = decide(item)
     if item.origin is None:

@@ -14,7 +14,7 @@ from msgspec import structs
 from cortex.importers.items import Item
 from cortex.importers.records import exported_facts
 
-# A key of `meta`, or of the header of a Markdown file. It exists only in exports.
+# A key in `meta`, or in the header of a Markdown file. It exists only in exports.
 MARK = "cortex_private"
 
 _HEADER = b"<!-- cortex export {"
@@ -22,7 +22,7 @@ _MARKED = re.compile(rb'"%b"+ ?: ?true' % MARK.encode())
 
 
 def mark_json_lines(path: Path) -> Iterator[bytes]:
-    """The lines of an export, with each fact and each nested revision marked."""
+    """Yield the lines of an export, with each fact and each nested revision marked as private."""
     with path.open("rb") as lines:
         for line in lines:
             fact = msgspec.json.decode(line)
@@ -32,7 +32,7 @@ def mark_json_lines(path: Path) -> Iterator[bytes]:
 
 
 def mark_csv_rows(path: Path) -> Iterator[bytes]:
-    """The rows of an export without its header, each marked."""
+    """Yield the rows of an export, without the header, each marked as private."""
     column = exported_facts.CSV_COLUMNS.index("meta")
     for row in _read_rows(path):
         meta = msgspec.json.decode(exported_facts.unguard_cell(row[column]) or "{}") | {MARK: True}
@@ -43,7 +43,7 @@ def mark_csv_rows(path: Path) -> Iterator[bytes]:
 
 
 def _read_rows(path: Path) -> Iterator[list[str]]:
-    """Every cell is quoted. The csv module would refuse long cells, and its limit is global."""
+    """Parse CSV in which every cell is quoted. The csv module rejects long cells, and its limit is global."""
     with path.open("rb") as lines:
         lines.readline()
         row = b""
@@ -55,22 +55,22 @@ def _read_rows(path: Path) -> Iterator[list[str]]:
 
 
 def mark_page(page: bytes) -> bytes:
-    """A Markdown file of an export, marked as a whole."""
+    """Mark an entire exported Markdown file as private."""
     return page.replace(_HEADER, b'%b"%b":true,' % (_HEADER, MARK.encode()), 1)
 
 
 def read_page_header(path: Path) -> dict[str, Any]:
-    """The header of a Markdown file of an export; empty for any other file."""
+    """Read the header of an exported Markdown file. Return an empty dict for any other file."""
     try:
         with path.open("rb") as file:
-            found = re.search(rb"^%b(.*\}) -->" % re.escape(_HEADER), file.read(1 << 16), re.MULTILINE)
-        return msgspec.json.decode(b"{" + found[1], type=dict[str, Any]) if found else {}
+            match = re.search(rb"^%b(.*\}) -->" % re.escape(_HEADER), file.read(1 << 16), re.MULTILINE)
+        return msgspec.json.decode(b"{" + match[1], type=dict[str, Any]) if match else {}
     except (OSError, ValueError, msgspec.DecodeError):  # the import reports a file that cannot be read
         return {}
 
 
 def has_mark(path: Path) -> bool:
-    """Whether a file holds marked facts."""
+    """Check whether a file contains facts marked as private."""
     try:
         with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
             return _MARKED.search(data) is not None
@@ -79,11 +79,10 @@ def has_mark(path: Path) -> bool:
 
 
 def is_marked(item: Item) -> bool:
-    """Whether an item was private where it was exported."""
+    """Check whether an item was private when it was exported."""
     return (item.meta or {}).get(MARK) is True
 
 
 def remove_mark(item: Item) -> Item:
-    """The item as it is stored."""
     meta = {key: value for key, value in (item.meta or {}).items() if key != MARK}
     return structs.replace(item, meta=meta or None) if is_marked(item) else item
