@@ -149,7 +149,7 @@ def test_json_on_a_terminal_is_indented() -> None:
     assert '{\n  "projects": [],\n  "current": "here"\n}\n' == on_terminal("projects", "--json")
 
 
-def test_verification_findings_are_reported_once(process: Process, tmp_path: Path) -> None:
+def test_verification_findings_go_to_stdout_only(process: Process, tmp_path: Path) -> None:
     drive(["store", "Invoices are sent on the 3rd"])
     connection = apsw.Connection(str(tmp_path / ".cortex" / "cortex.db"))
     connection.execute("UPDATE revision SET content = 'Invoices are sent on the 4th'")

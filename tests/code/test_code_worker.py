@@ -62,7 +62,7 @@ def test_a_background_client_starts_no_worker(home: CodeHome) -> None:
     assert [] == launch.stop_workers(home.settings.code_folder)
 
 
-def test_clients_that_start_together_share_one_private_worker_that_has_nothing_of_theirs(
+def test_concurrent_clients_share_one_private_isolated_worker(
     home: CodeHome, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "msgspec.py").write_text("raise SystemExit(1)")
@@ -82,7 +82,7 @@ def test_clients_that_start_together_share_one_private_worker_that_has_nothing_o
     assert not socket.parent.exists()
 
 
-def test_errors_arrive_as_they_were_raised_and_the_worker_goes_on(home: CodeHome) -> None:
+def test_errors_propagate_and_the_worker_survives(home: CodeHome) -> None:
     pid = home.ask(Inspect()).pid
 
     with pytest.raises(LockConflict, match="held; wait"):
@@ -96,7 +96,7 @@ def test_errors_arrive_as_they_were_raised_and_the_worker_goes_on(home: CodeHome
     assert "by mistake" in WorkerFiles(home.settings.code_folder).log.read_text()
 
 
-def test_after_a_kill_a_question_is_asked_again_and_a_write_is_not(home: CodeHome, tmp_path: Path) -> None:
+def test_reads_are_retried_after_a_kill_but_writes_are_not(home: CodeHome, tmp_path: Path) -> None:
     home.ask(DieOnce(runs=str(tmp_path / "reads")))
     with pytest.raises(Unavailable, match="may have been made"):
         home.ask(WriteAndDie(runs=str(tmp_path / "writes")))
@@ -104,7 +104,7 @@ def test_after_a_kill_a_question_is_asked_again_and_a_write_is_not(home: CodeHom
     assert ["xx", "x"] == [(tmp_path / name).read_text() for name in ("reads", "writes")]
 
 
-def test_a_long_job_holds_up_only_its_own_workspace_and_ends_with_its_caller(home: CodeHome, tmp_path: Path) -> None:
+def test_long_job_blocks_only_its_workspace_and_ends_with_its_caller(home: CodeHome, tmp_path: Path) -> None:
     client, started, seen_by_waiter = CodeClient(home.settings), threading.Event(), threading.Event()
     job = Hold(key="a", until=str(tmp_path / "never"))
 

@@ -123,7 +123,7 @@ def test_renamed_and_removed_code_shows_its_facts(agent: Agent) -> None:
 
 
 @pytest.mark.slow
-def test_the_edit_events_of_every_client_go_by_symbol(agent: Agent) -> None:
+def test_edit_events_of_every_client_match_by_symbol(agent: Agent) -> None:
     patch = "*** Begin Patch\n*** Update File: cart.py\n*** End Patch"
     events: list[dict[str, Any]] = [
         {"host": "codex", "tool_name": "apply_patch", "tool_input": {"command": patch}},

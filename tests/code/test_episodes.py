@@ -1,4 +1,4 @@
-"""Episodes, and the patterns that are drawn from them."""
+"""Episodes, and the patterns derived from them."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -39,7 +39,7 @@ def record_migrations(memory: SyncCortex) -> list[str]:
     ]
 
 
-def test_an_episode_names_the_units_that_changed(
+def test_episode_lists_the_changed_symbols(
     repository: Repository, memory: SyncCortex, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(repository.write({"a.py": SOURCE}).commit().write({"a.py": SOURCE.replace("2", "3")}).root)
@@ -52,7 +52,7 @@ def test_an_episode_names_the_units_that_changed(
     assert uncommitted.id == memory.search("three")[0].fact.id
 
 
-def test_a_saved_session_names_the_units_of_its_commits(
+def test_saved_session_lists_the_symbols_of_its_commits(
     repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(session_episode, "TOUCHED_SECONDS", 120)
@@ -68,7 +68,7 @@ def test_a_saved_session_names_the_units_of_its_commits(
     assert ("Count to three", "unknown", ["a.py:two"]) == (episode.task, episode.outcome, episode.units)
 
 
-def test_episodes_that_went_alike_become_one_pattern(memory: SyncCortex) -> None:
+def test_similar_episodes_become_one_pattern(memory: SyncCortex) -> None:
     evidence = record_migrations(memory)
     record(memory, "Add a dark theme", at=["theme.css"])
     record(memory, "Migrate the users table", outcome="unknown")
@@ -96,7 +96,7 @@ def list_hook_types(memory: SyncCortex) -> set[str]:
     return {fact.type for fact in found}
 
 
-def test_a_pattern_of_commits_alone_counts_for_nothing(memory: SyncCortex) -> None:
+def test_pattern_based_only_on_commits_is_not_shown_by_hooks(memory: SyncCortex) -> None:
     evidence = [save_session(memory, 0, "Migrate the users table")]
     evidence += [save_session(memory, number, "Migrate the users table", units=["db.py"]) for number in (1, 2)]
     old = PatternData(
@@ -168,7 +168,7 @@ def test_a_written_pattern_gains_evidence_and_keeps_its_text(memory: SyncCortex)
     assert "pattern" in list_hook_types(memory)
 
 
-def test_forgetting_an_episode_reaches_its_patterns_also_after_an_import(memory: SyncCortex, tmp_path: Path) -> None:
+def test_forgetting_an_episode_updates_its_patterns_even_after_import(memory: SyncCortex, tmp_path: Path) -> None:
     record_migrations(memory)
     memory.export_facts(str(tmp_path / "facts.jsonl"))
     with cortex.open(tmp_path / "copy.db", **OPTIONS) as copy:
@@ -193,7 +193,7 @@ def test_forgetting_an_episode_reaches_its_patterns_also_after_an_import(memory:
         ("grep pytest build.log", "1 failed", "unknown"),
     ],
 )
-def test_a_saved_session_has_the_outcome_of_its_last_tests_and_the_lessons_of_its_answer(
+def test_saved_session_records_test_outcome_and_lessons(
     tmp_path: Path, command: str, output: str, outcome: str
 ) -> None:
     log = SessionLog(tests_passed=False)

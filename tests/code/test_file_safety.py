@@ -237,7 +237,7 @@ def test_a_resolved_flush_keeps_an_ignored_file_and_hides_it_from_keys(repositor
         assert MARK not in ask_with_key(shop, request(path="local.py", version=1))
 
 
-def test_a_write_says_that_nothing_is_kept_without_a_budget(tmp_path):
+def test_write_reports_that_no_version_is_stored_without_a_budget(tmp_path):
     with CodeHome(tmp_path / "home", code_versions_mb=0) as home:
         tree = Repository(tmp_path / "shop", home).write({"notes.txt": MARK})
 

@@ -1,4 +1,4 @@
-"""Secrets files and ignored files against what is no code operation: hooks, exports, the mirror and the dashboard."""
+"""Hooks, exports, the mirror and the dashboard never show secrets files or ignored files."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Shell, SQL, markup and data files have units, and big or generated ones do not flood the index."""
+"""Shell, SQL, markup and data files have symbols, and large or generated files do not flood the index."""
 
 import json
 
@@ -39,7 +39,7 @@ FILES = {
 
 
 @pytest.mark.parametrize("language", FILES)
-def test_a_file_has_nested_units_with_their_lines(language: str) -> None:
+def test_file_has_nested_symbols_with_line_ranges(language: str) -> None:
     text, expected = FILES[language]
 
     units = lower_file(text.replace("\n", "\r\n").encode("utf-16"), language).units
@@ -48,7 +48,7 @@ def test_a_file_has_nested_units_with_their_lines(language: str) -> None:
 
 
 @pytest.mark.parametrize("language", FILES)
-def test_a_file_that_is_cut_anywhere_has_units_within_it(language: str) -> None:
+def test_symbols_of_a_truncated_file_stay_in_bounds(language: str) -> None:
     source = FILES[language][0].encode()
 
     for end in range(len(source)):
@@ -66,13 +66,13 @@ def test_comments_document_functions_and_tables() -> None:
     ("key", "length", "reason"),
     [("lockfileVersion", 1, "a lock file"), ("a", DATA_BYTES_MAX, "larger than 128 KiB"), ("a", 9_000, "minified")],
 )
-def test_generated_data_is_one_unit_that_says_why(key: str, length: int, reason: str) -> None:
+def test_generated_data_is_one_symbol_with_a_reason(key: str, length: int, reason: str) -> None:
     units = lower_file(json.dumps({key: "x" * length}, indent=1).encode(), "json").units
 
     assert [f"Not outlined: {reason}."] == [unit.docstring for unit in units]
 
 
-def test_of_too_many_keys_the_outermost_stay() -> None:
+def test_key_limit_retains_the_outermost_keys() -> None:
     data = {"first": dict.fromkeys(range(DATA_UNITS_MAX)), "last": 1}
 
     units = lower_file(json.dumps(data, indent=1).encode(), "json").units

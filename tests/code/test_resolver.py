@@ -1,4 +1,4 @@
-"""The resolver's answers about small Python trees."""
+"""The resolver on small Python trees."""
 
 import pytest
 
@@ -47,7 +47,7 @@ passed(Quill())
 """
 
 
-def test_each_caller_says_how_sure_it_is() -> None:
+def test_each_caller_has_a_certainty() -> None:
     assert [
         "m.direct certain call",
         "m.passed argument call",
@@ -56,7 +56,7 @@ def test_each_caller_says_how_sure_it_is() -> None:
     ] == Project(PENS).callers("m.Quill.write")
 
 
-def test_a_file_that_imports_a_namesake_keeps_its_other_uses() -> None:
+def test_importing_a_same_named_symbol_does_not_hide_other_uses() -> None:
     user = """from other import root
 import m
 def plain(): root()
@@ -72,7 +72,7 @@ def shadowed():
     assert "b.shadowed certain import" in project.sources(project.resolver.references(project.units["m.root"]))
 
 
-def test_callees_include_overriders_namesakes_and_outside_names() -> None:
+def test_callees_include_overrides_name_matches_and_external_names() -> None:
     project = Project(PENS)
 
     typed, unknown = (
@@ -105,7 +105,7 @@ def test_the_hierarchy_is_found_in_both_directions_and_through_aliases() -> None
     )
 
 
-def test_references_to_a_constant_follow_imports_and_skip_namesakes() -> None:
+def test_constant_references_follow_imports_and_skip_name_matches() -> None:
     project = Project(
         "LIMIT = 1", {"b.py": "from m import LIMIT as TOP\ndef use(n): return n < TOP\ndef own(LIMIT): return LIMIT"}
     )
@@ -152,7 +152,7 @@ MANY = range(70)
     ],
     ids=["wide table", "wide registry", "many calls", "outside callback", "unknown owner", "held outside"],
 )
-def test_what_is_not_followed_is_a_possible_caller(source: str) -> None:
+def test_unresolved_use_is_a_possible_caller(source: str) -> None:
     assert {"m.run possible"} == {caller.rpartition(" ")[0] for caller in Project(source).callers("m.f1")}
 
 
@@ -178,7 +178,7 @@ def test_a_call_is_found_in_deep_circular_and_broken_code(source: str) -> None:
     assert "m.work" in Project("def work(): pass\n" + source).resolver.call_graph().calls["m"]
 
 
-def test_a_unit_describes_its_definition() -> None:
+def test_symbol_describes_its_definition() -> None:
     source = b'class Cart:\n    @cached(3)\n    def total(self, tax: float = 0.2) -> int:  # sum\n        """Add up."""\n        return 1 if tax and self else 0\n'
 
     unit = lower_file(source, "python").units[2]
@@ -196,7 +196,7 @@ def test_a_unit_describes_its_definition() -> None:
     assert ("int", "Add up.", ("cached(3)",), 3) == (unit.return_type, unit.docstring, unit.decorators, unit.complexity)
 
 
-def test_a_body_hash_survives_renames_and_moves_but_no_change_of_meaning() -> None:
+def test_body_hash_changes_only_with_the_meaning() -> None:
     def hash_last(source: bytes) -> str:
         return lower_file(source, "python").units[-1].body_hash
 
@@ -206,21 +206,21 @@ def test_a_body_hash_survives_renames_and_moves_but_no_change_of_meaning() -> No
     assert original != hash_last(b"def f(x):\n  if x:\n    a()\n  b()\n")
 
 
-def test_a_syntax_error_leaves_the_units_around_it() -> None:
+def test_syntax_error_preserves_surrounding_symbols() -> None:
     parsed = lower_file(b"def before(): pass\n\ndef broken():\n    x = foo(1,\n\ndef after(): pass\n", "python")
 
     assert {"before", "after"} <= {unit.name for unit in parsed.units}
     assert parsed.error_lines
 
 
-def test_two_syntax_errors_in_a_function_leave_the_statement_after_it() -> None:
+def test_two_syntax_errors_preserve_the_following_statement() -> None:
     project = Project("def work(): pass\ndef broken():\n  x = = 1\n  y = (1,\nwork()\n")
 
     assert ["m certain call"] == project.callers("m.work")
 
 
 @pytest.mark.parametrize("bases", ["Mixin", "Mixin, View"])
-def test_a_mixin_with_many_subclasses_is_reached_through_their_other_bases(bases: str) -> None:
+def test_widely_used_mixin_is_reached_through_other_bases(bases: str) -> None:
     source = "class View:\n def run(self): self.draw()\n def draw(self): pass\nclass Mixin:\n def draw(self): pass\n"
     source += "".join(f"class Page{number}({bases}): pass\n" for number in range(40))
 
@@ -235,7 +235,7 @@ def test_a_root_that_is_a_package_may_be_imported_by_any_name() -> None:
     assert ["user possible call"] == project.callers("m.work")
 
 
-def test_a_definition_that_a_wildcard_import_puts_in_place_of_another_has_its_callers() -> None:
+def test_definition_from_a_shadowing_wildcard_import_has_callers() -> None:
     fallback = "def work(): pass\nfrom m import *\ndef run(): work()"
 
     project = Project("def work(): pass", {"slow.py": fallback, "user.py": "from slow import work\nwork()"})

@@ -1,4 +1,4 @@
-"""What holds of the resolver on any tree, and the published scores."""
+"""Resolver properties on arbitrary trees, and the published scores."""
 
 import itertools
 import random

@@ -1,4 +1,4 @@
-"""The units of TypeScript, JavaScript, Go, Ruby and PHP, and what call graphs do not show of their edges."""
+"""Symbols of TypeScript, JavaScript, Go, Ruby and PHP, and edge details that call graphs do not show."""
 
 import pytest
 
@@ -58,7 +58,7 @@ def test_a_renamed_method_keeps_its_body_hash(language: str) -> None:
 
 @pytest.mark.parametrize("path", UNFINISHED)
 @pytest.mark.parametrize("statement", ["if (x) {", "f(a,", 'x = "abc', "x = [", "}"])
-def test_an_unfinished_statement_keeps_the_units_and_calls_after_it(path: str, statement: str) -> None:
+def test_unfinished_statement_preserves_later_symbols_and_calls(path: str, statement: str) -> None:
     text = UNFINISHED[path] % statement
 
     assert [("a.A.last", "certain")] == list_callers({path: text}, "A.first")
@@ -82,7 +82,7 @@ def test_typescript_that_is_newer_than_its_grammar_has_no_errors() -> None:
 
 
 @pytest.mark.parametrize("export", ["export { a as c }", "export default a", "module.exports = { a }", "exports.c = a"])
-def test_an_export_marks_its_unit_and_is_not_a_call(export: str) -> None:
+def test_export_marks_its_symbol_and_is_not_a_call(export: str) -> None:
     text = f"function a() {{}}\nfunction b() {{}}\n{export}"
 
     assert ["a"] == [name for name, unit in read_units(text, "javascript").items() if unit.exported]
@@ -107,7 +107,7 @@ def test_an_object_literal_may_implement_an_interface() -> None:
     assert [("a.f", "possible")] == list_callers({"a.ts": text}, "dot.area")
 
 
-def test_a_function_gets_the_parameter_types_that_its_place_declares() -> None:
+def test_parameter_types_are_inferred_from_context() -> None:
     text = """
         class Context { send() {} }
         type Handler = (c: Context) => void
@@ -118,7 +118,7 @@ def test_a_function_gets_the_parameter_types_that_its_place_declares() -> None:
     assert [("a.home", "certain"), ("a.make.inner", "certain")] == list_callers({"a.ts": text}, "Context.send")
 
 
-def test_what_is_stored_under_a_computed_key_is_not_every_method() -> None:
+def test_computed_key_does_not_match_every_method() -> None:
     source = b"function f() {}\nconst app = { start() {} }\napp[key] = f\napp.start()"
 
     assert {"a": ["a.app.start"]} == Resolver(build_tree({"a.js": source})).call_graph().calls
@@ -152,7 +152,7 @@ def test_an_object_inside_a_type_of_a_library_is_possibly_called() -> None:
     assert [("a.f", "possible")] == list_callers({"a.ts": text}, "A.go")
 
 
-def test_a_function_with_two_names_is_one_unit() -> None:
+def test_function_with_two_names_is_one_symbol() -> None:
     text = "res.set = res.header = function () {}; A.prototype.on = A.prototype.listen = function () {}"
 
     assert ["res.header", "A.listen"] == list(read_units(text, "javascript"))

@@ -1,4 +1,4 @@
-"""The units of Java, Kotlin, C#, Rust, C and C++, and what call graphs do not show of their edges."""
+"""Symbols of Java, Kotlin, C#, Rust, C and C++, and edge details that call graphs do not show."""
 
 import random
 
@@ -29,7 +29,7 @@ def list_callers(files: dict[str, str], name: str) -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("language", FUNCTIONS)
-def test_a_function_has_its_signature_comment_annotation_and_complexity(language: str) -> None:
+def test_function_has_signature_comment_annotation_and_complexity(language: str) -> None:
     around, annotation, signature = FUNCTIONS[language]
     text = around % f"/** Adds up. */\n{annotation}\n{signature} {{ if (a && b) {{ f(); }} }}"
 
@@ -43,7 +43,7 @@ def test_a_function_has_its_signature_comment_annotation_and_complexity(language
 
 @pytest.mark.parametrize("language", FUNCTIONS)
 @pytest.mark.parametrize("statement", ["if (x) {", "f(a,", "x = ;"])
-def test_a_syntax_error_leaves_the_units_around_it(language: str, statement: str) -> None:
+def test_syntax_error_preserves_surrounding_symbols(language: str, statement: str) -> None:
     around, _, signature = FUNCTIONS[language]
     bodies = {"first": "f();", "middle": "BODY", "last": "f();"}
     text = around % "\n".join(
@@ -150,7 +150,7 @@ CALLERS = {
 
 
 @pytest.mark.parametrize("case", CALLERS)
-def test_the_callers_of(case: str) -> None:
+def test_callers_are_found(case: str) -> None:
     files, name, expected = CALLERS[case]
 
     assert expected == list_callers(files, name)

@@ -56,7 +56,7 @@ def packages() -> Path:
     return folder
 
 
-def test_a_device_syncs_with_its_hub_and_each_verifies_the_file_of_the_other(packages: Path, tmp_path: Path) -> None:
+def test_device_and_hub_sync_and_verify_each_others_database(packages: Path, tmp_path: Path) -> None:
     device = tmp_path / "device.db"
     with nodes.running(tmp_path) as hub, cortex.open(hub.url, key=hub.key, project="farm") as at_hub:
         at_hub.store("The pump runs at night")

@@ -55,7 +55,7 @@ def test_the_health_check_passes_only_where_a_node_answers(node: Container) -> N
         node.check_health(f"--env=CORTEX_SERVE_PORT={node.mcp_port}")
 
 
-def test_a_device_syncs_with_its_hub_and_both_search_by_meaning(
+def test_device_syncs_with_its_hub_and_both_have_semantic_search(
     podman: Podman, node: Container, edge_image: str
 ) -> None:
     from_hub, from_device = "Invoices are sent on Mondays", "The greenhouse pump is broken"

@@ -1,4 +1,4 @@
-"""What the edge image asks of `cortex serve`: a port for MCP alone, and a hub named in the settings."""
+"""`cortex serve` features for the edge image: a separate MCP port, and a hub configured in the settings."""
 
 import asyncio
 import subprocess
@@ -76,7 +76,7 @@ def test_a_device_verifies_in_the_background_without_a_second_process(
     ("file", "limit", "room"),
     [("memory.max", 128 << 20, 28), ("memory.max", "max", None), ("memory/memory.limit_in_bytes", 128 << 20, 38)],
 )
-def test_the_room_in_a_container_leaves_out_cached_files(
+def test_free_container_memory_ignores_the_page_cache(
     tmp_path: Path, file: str, limit: object, room: int | None
 ) -> None:
     (tmp_path / "memory").mkdir()

@@ -86,7 +86,7 @@ def test_a_pod_becomes_ready_and_stores_a_first_fact(pods: PodRunner) -> None:
 
 
 @pytest.mark.soak
-def test_three_pods_stay_one_cluster_through_new_addresses_and_a_lost_volume(pods: PodRunner) -> None:
+def test_three_pod_cluster_survives_new_addresses_and_a_lost_volume(pods: PodRunner) -> None:
     nodes = [pods.play(name) for name in MEMBERS]
     for name in MEMBERS:  # their names do not resolve yet
         wait_for("a live pod", partial(pods.probe, name, "startupProbe"))

@@ -1,4 +1,4 @@
-"""Files, versions, units and dependencies in the embedded SurrealDB."""
+"""Files, versions, symbols and dependencies in the embedded SurrealDB."""
 
 import random
 from contextlib import suppress
@@ -64,7 +64,7 @@ def test_the_documented_queries_agree_with_cortex(
     assert [] == mirror.query(IMPACT, workspace="shop", path="cart.py", name="step6")
 
 
-def test_deleted_files_and_workspaces_leave(repository: Repository, mirror: Mirror) -> None:
+def test_deleted_files_and_workspaces_are_removed(repository: Repository, mirror: Mirror) -> None:
     repository.write({"pay.py": None, ".env": "TOKEN=zanzibar\n"})
     assert ["workspace shop: files", "workspace shop: dependencies"] == mirror.run("status")["lag"]["code"]
 

@@ -118,9 +118,7 @@ def test_changes_from_another_node_arrive(tmp_path: Path, memory: Memory, mirror
     assert ["second"] == mirror.list_contents()
 
 
-def test_forgotten_text_leaves_the_tables_with_a_sync_and_the_files_with_a_rebuild(
-    memory: Memory, mirror: Mirror
-) -> None:
+def test_forgotten_text_leaves_tables_on_sync_and_files_on_rebuild(memory: Memory, mirror: Mirror) -> None:
     def find_traces() -> set[str]:
         files = filter(Path.is_file, mirror.folder.rglob("*"))
         return {file.suffix for file in files if b"zanzibar" in file.read_bytes().lower()}

@@ -46,7 +46,7 @@ def count_batches(server: SurrealServer) -> int:
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")  # the SDK's use of websockets
-def test_text_is_only_bound_and_the_official_client_reads_it(
+def test_text_is_sent_as_a_parameter_and_the_official_client_reads_it(
     memory: Memory, server: SurrealServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     text = "ZanzibarTrust'⟩`\"; REMOVE TABLE fact; -- $writer"
@@ -65,7 +65,7 @@ def test_text_is_only_bound_and_the_official_client_reads_it(
     assert not any("zanzibar" in query.lower() for query, _ in server.queries)
 
 
-def test_endpoints_take_turns_and_a_failed_one_rests(memory: Memory, server: SurrealServer) -> None:
+def test_endpoints_rotate_and_a_failed_one_backs_off(memory: Memory, server: SurrealServer) -> None:
     memory.store("Billing uses PostgreSQL")
     with closing(SurrealServer(server.engine)) as second:
         mirror = connect(memory.path, server, second, surreal_retries=0)
@@ -143,7 +143,7 @@ def test_a_password_is_never_shown(memory: Memory, server: SurrealServer, caplog
     assert "BINARY" not in caplog.text
 
 
-def test_a_killed_sync_goes_on_where_it_stopped(memory: Memory, server: SurrealServer) -> None:
+def test_killed_sync_resumes(memory: Memory, server: SurrealServer) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=f"note {number}") for number in range(260)]))
     mirror = connect(memory.path, server, surreal_timeout_ms=600_000)
     fail_batches(server, None, "hang")

@@ -56,7 +56,7 @@ def test_a_mistyped_bucket_url_is_not_taken_for_a_local_path(url):
 
 
 @pytest.mark.parametrize("endpoint", ["localhost:9000", "htp://localhost:9000"])
-def test_an_aws_endpoint_with_a_wrong_scheme_is_refused_before_any_request(endpoint, monkeypatch):
+def test_aws_endpoint_with_a_wrong_scheme_is_refused_early(endpoint, monkeypatch):
     monkeypatch.setenv("AWS_ENDPOINT_URL", endpoint)
     with pytest.raises(Invalid, match="http:// or https://"):
         open_location(settings.load(flags={"s3_access_key": "writer", "s3_secret_key": SECRET}), "s3://memory/")

@@ -113,7 +113,7 @@ def test_uvx_runs_the_wheel(home: Path) -> None:
 @pytest.mark.parametrize(
     ("runner", "option"), [("uvx", "--from"), ("uv run --no-project", "--with"), ("pipx run", "--spec")]
 )
-def test_a_client_connected_from_a_cache_works_when_the_cache_is_gone(home: Path, runner: str, option: str) -> None:
+def test_client_installed_from_a_cache_survives_its_deletion(home: Path, runner: str, option: str) -> None:
     cached = [*runner.split(), "--python", sys.executable, option, find_source("wheel"), "cortex-memory"]
     run_installer(*cached, "install", "--client", "cursor", **confine_installers(home))
     command = read_client_command(home)
@@ -166,7 +166,7 @@ def test_every_dependency_has_a_wheel(platform: str, version: str) -> None:
 
 @pytest.mark.soak
 @local_model.needs_model
-def test_without_onnxruntime_search_goes_by_words_and_the_quickstart_says_why(home: Path) -> None:
+def test_search_falls_back_to_full_text_without_onnxruntime(home: Path) -> None:
     run("uv", "venv", "--python", sys.executable, home)
     run_installer("uv", "pip", "install", "--python", home, find_source("wheel"))
     run("uv", "pip", "uninstall", "--python", home, "onnxruntime")

@@ -48,6 +48,6 @@ def test_the_notes_are_the_section_of_the_tagged_version(tmp_path: Path) -> None
     ("tag", "version", "error"),
     [("v1.2.0", "1.1.0", "does not say 1.2.0"), ("v1.3.0", "1.3.0", "no dated section for 1.3.0")],
 )
-def test_a_tag_that_does_not_fit_stops_the_release(tmp_path: Path, tag: str, version: str, error: str) -> None:
+def test_mismatched_tag_stops_the_release(tmp_path: Path, tag: str, version: str, error: str) -> None:
     with pytest.raises(AssertionError, match=error):
         check_tag(tmp_path, tag, version)

@@ -123,7 +123,7 @@ def test_one_command_restores_facts_votes_and_keys_on_a_new_machine(target, fact
     assert [Path(first).name] == succeed(f"backup {target} --keep 2")["deleted"]
 
 
-def test_a_named_object_carries_work_files(prefix, repository, tmp_path, monkeypatch):
+def test_named_backup_object_includes_workspace_databases(prefix, repository, tmp_path, monkeypatch):
     repository.write({"a.py": "def charge(): pass\n"}).commit().ask(IndexCode())
     succeed(f"--db {repository.home.settings.db} backup {prefix}monday")
     monkeypatch.setenv("CORTEX_HOME", "new")
@@ -132,7 +132,7 @@ def test_a_named_object_carries_work_files(prefix, repository, tmp_path, monkeyp
     assert "exists already" in fail(f"backup {prefix}monday")
 
 
-def test_a_clock_that_jumps_changes_neither_the_newest_nor_what_is_kept(folder, monkeypatch):
+def test_clock_jump_does_not_affect_backup_order_or_retention(folder, monkeypatch):
     paths = []
     for year in (2999, 2000, 1970):
         with monkeypatch.context() as patch:
@@ -144,7 +144,7 @@ def test_a_clock_that_jumps_changes_neither_the_newest_nor_what_is_kept(folder, 
 
 
 @pytest.mark.parametrize("home", ["new", "old"], ids=["with a new key", "with the old key"])
-def test_an_empty_replacement_neither_deletes_nor_hides_the_backups_of_a_lost_node(folder, home, monkeypatch):
+def test_empty_replacement_node_does_not_delete_or_hide_old_backups(folder, home, monkeypatch):
     precious = succeed(f"backup {folder}")["path"]
     for suffix in ("", "-wal", "-shm"):
         Path(f"old/cortex.db{suffix}").unlink(missing_ok=True)
@@ -199,7 +199,7 @@ def test_a_bad_object_or_passphrase_changes_nothing(prefix, seaweed, monkeypatch
     assert [] == [*Path("new").iterdir()]
 
 
-def test_wrong_settings_and_places_are_named(prefix, monkeypatch):
+def test_invalid_settings_and_targets_are_reported(prefix, monkeypatch):
     for name, value, cause in [
         ("S3_SECRET_KEY", "wrong", "SignatureDoesNotMatch"),
         ("S3_ACCESS_KEY", "nobody", "InvalidAccessKeyId"),
@@ -220,7 +220,7 @@ def test_wrong_settings_and_places_are_named(prefix, monkeypatch):
     assert SECRET not in str(succeed("config show"))
 
 
-def test_no_client_is_made_without_an_endpoint_and_a_key(monkeypatch):
+def test_s3_client_requires_an_endpoint_and_a_key(monkeypatch):
     monkeypatch.setattr("cortex.backup.storage.bucket.Minio", lambda *_, **__: pytest.fail("a client was made"))
 
     assert "no S3 server is set" in fail("backup s3://bucket/")
@@ -288,7 +288,7 @@ def test_an_object_that_appears_during_the_upload_is_not_replaced(prefix, seawee
     assert b"theirs" == seaweed.get(key)
 
 
-def test_a_folder_that_is_full_or_returns_other_bytes_keeps_its_backups(folder, monkeypatch):
+def test_full_or_corrupting_folder_retains_its_backups(folder, monkeypatch):
     monkeypatch.setenv("CORTEX_BACKUP_KEEP", "1")
     good = succeed(f"backup {folder}")["path"]
 
@@ -312,7 +312,7 @@ def test_the_bare_mount_point_of_an_earlier_backup_is_refused(folder, monkeypatc
     assert [] == list_paths(folder)
 
 
-def test_a_killed_backup_leaves_no_plain_text_and_is_reported_and_cleaned_up(folder):
+def test_killed_backup_leaves_no_plain_text_and_is_cleaned_up(folder):
     program = (
         "import os; from cortex import maintenance, settings;"
         "maintenance.back_up_all(settings.load(), 'disk/', 'x', lambda *_: os.kill(os.getpid(), 9))"
@@ -357,7 +357,7 @@ def test_a_node_backs_up_on_schedule_and_reports_failures(tmp_path):
     assert list_paths("disk/")
 
 
-def test_callers_of_a_node_choose_no_place_and_store_their_exports_themselves(prefix, folder, shared_node, monkeypatch):
+def test_remote_callers_cannot_choose_a_server_side_target(prefix, folder, shared_node, monkeypatch):
     with urllib3.PoolManager(headers={"authorization": f"Bearer {shared_node.key}"}) as http:
         for route, field in (("backup", "target"), ("export", "output")):
             for place in (prefix, str(Path(folder, "copy").absolute())):

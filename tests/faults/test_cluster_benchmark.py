@@ -1,4 +1,4 @@
-"""The benchmark suite of the cluster runs, and says so where etcd is missing."""
+"""The cluster benchmark runs, and reports a missing etcd."""
 
 from pathlib import Path
 

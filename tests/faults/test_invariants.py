@@ -1,4 +1,4 @@
-"""The checks after a fault notice what they are there for."""
+"""The post-fault checks detect real violations."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""The checker of histories accepts what one log could have answered, and nothing else."""
+"""The history checker accepts exactly the histories that a single log could produce."""
 
 import math
 import random

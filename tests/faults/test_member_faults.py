@@ -90,7 +90,7 @@ def test_all_etcd_data_is_lost_and_the_files_form_a_new_cluster(cluster: LocalCl
         pass
 
 
-def test_two_members_are_lost_for_good_and_the_third_founds_a_new_cluster(cluster: LocalCluster) -> None:
+def test_last_member_starts_a_new_cluster_after_losing_two(cluster: LocalCluster) -> None:
     workload = Workload(cluster)
     with workload.run_clients():
         workload.wait_for_progress(calls=20)
@@ -110,7 +110,7 @@ def test_two_members_are_lost_for_good_and_the_third_founds_a_new_cluster(cluste
         pass
 
 
-def test_a_command_line_on_a_members_file_stores_facts_and_never_forks_the_votes(cluster: LocalCluster) -> None:
+def test_cli_on_a_member_database_stores_facts_without_forking_votes(cluster: LocalCluster) -> None:
     node = cluster.nodes[1]
     with under_load(cluster) as workload:
         beside = node.run("store", "Stored beside the running node")["id"]

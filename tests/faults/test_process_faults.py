@@ -15,7 +15,7 @@ def pick(cluster: LocalCluster, role: str) -> LocalNode:
     return cluster.wait_for_leader() if role == "leader" else cluster.list_followers()[0]
 
 
-def test_votes_go_on_when_the_leader_dies_and_it_catches_up_when_it_returns(cluster: LocalCluster) -> None:
+def test_voting_survives_leader_death_and_the_leader_catches_up(cluster: LocalCluster) -> None:
     with under_load(cluster) as workload:
         leader = cluster.wait_for_leader()
         leader.kill()
@@ -53,7 +53,7 @@ def test_a_paused_member_gives_no_stale_answer_when_it_resumes(cluster: LocalClu
 
 
 @pytest.mark.soak
-def test_a_minority_takes_facts_and_no_votes_even_after_a_restart(cluster: LocalCluster) -> None:
+def test_minority_accepts_facts_but_no_votes_even_after_a_restart(cluster: LocalCluster) -> None:
     with under_load(cluster) as workload:
         survivor = cluster.wait_for_leader()
         for node in list_others(cluster, survivor):

@@ -39,14 +39,14 @@ def record(tmp_path: Path, status: str) -> Path:
 
 
 @pytest.mark.parametrize(("status", "written"), [(status, form) for status in ENDED for form in ENDED[status]])
-def test_a_decision_that_is_not_in_force_is_passed_over(tmp_path: Path, status: str, written: str) -> None:
+def test_inactive_decision_is_skipped(tmp_path: Path, status: str, written: str) -> None:
     found = skip(record(tmp_path, written), "markdown")
 
     assert (f"its decision is {status}", False) == (found.reason, found.loss)
 
 
 @pytest.mark.parametrize("written", IN_FORCE)
-def test_a_decision_in_force_is_taken_whatever_else_it_mentions(tmp_path: Path, written: str) -> None:
+def test_active_decision_is_imported_whatever_else_it_mentions(tmp_path: Path, written: str) -> None:
     assert items(record(tmp_path, written), "markdown")[-1].content.endswith("All data is in MySQL.")
 
 
@@ -74,7 +74,7 @@ def test_the_status_of_another_kind_of_note_is_a_property(tmp_path: Path) -> Non
         "## Old API\nStatus: deprecated",
     ],
 )
-def test_a_note_that_lists_decisions_is_no_record_of_one(tmp_path: Path, heading: str, other: str) -> None:
+def test_note_listing_decisions_is_not_a_decision_record(tmp_path: Path, heading: str, other: str) -> None:
     path = write(tmp_path, f"# Memory\n{other}\n## {heading}\n### Mongo\nStatus: rejected\n### SQLite\nOne file.\n")
 
     first, rejected, last = (entry for entry in read(path, "markdown") if isinstance(entry, Item | Skip))
@@ -90,7 +90,7 @@ def test_one_ended_decision_in_a_list_does_not_end_the_others(tmp_path: Path) ->
     assert "Use SQLite" in items(path, "markdown")[0].content
 
 
-def test_the_rules_of_an_agent_are_no_record_of_a_decision_in_them(tmp_path: Path) -> None:
+def test_agent_rules_file_is_not_a_decision_record(tmp_path: Path) -> None:
     path = write(tmp_path, "# Rules\n## Status\n- Deprecated: the v1 API\n## Decision: SQLite\nOne file.\n")
 
     found = importers.read(path, "markdown", name="api/AGENTS.md")
@@ -110,7 +110,7 @@ def test_the_index_of_the_records_has_no_status_of_its_own(tmp_path: Path, name:
     assert ended != any(isinstance(entry, Item) for entry in found)
 
 
-def test_status_lines_that_follow_each_other_are_the_history_of_one_decision(tmp_path: Path) -> None:
+def test_consecutive_status_lines_are_one_decisions_history(tmp_path: Path) -> None:
     path = write(tmp_path, "# Use Mongo\nStatus: accepted\n\nStatus: superseded by 9\n## Decision\nWe use Mongo.\n")
 
     assert not any(isinstance(entry, Item) for entry in read(path, "markdown"))

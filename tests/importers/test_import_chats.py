@@ -63,7 +63,7 @@ def test_a_large_export_is_not_held_in_memory(tmp_path: Path) -> None:
     assert peak < path.stat().st_size * 0.7
 
 
-def test_claude_gives_the_last_branch_with_pasted_text_and_without_reasoning(tmp_path: Path) -> None:
+def test_claude_imports_last_branch_and_pasted_text_but_no_reasoning(tmp_path: Path) -> None:
     pasted = [{"file_name": "plan.txt", "extracted_content": "Leave at 9"}]
     blocks = [{"type": "thinking", "thinking": "hm"}, {"type": "text", "text": "Fine"}]
     messages = [

@@ -125,7 +125,7 @@ def test_the_file_is_recognised_whatever_its_name(path: Path) -> None:
         ("last week", "2026-01-01T00:00:00.000000Z"),
     ],
 )
-def test_times_without_an_offset_were_utc(path: Path, written: str, expected: str) -> None:
+def test_times_without_an_offset_are_utc(path: Path, written: str, expected: str) -> None:
     insert = "INSERT INTO facts (project, content, valid_from) VALUES ('p', 'x', ?)"
     make(path, FACTS_4, insert, bindings=(written,)).close()
 
@@ -134,7 +134,7 @@ def test_times_without_an_offset_were_utc(path: Path, written: str, expected: st
     assert expected == found.valid_from
 
 
-def test_an_end_that_is_not_a_time_does_not_reopen_the_fact(path: Path) -> None:
+def test_invalid_end_time_does_not_reopen_the_fact(path: Path) -> None:
     make(
         path, FACTS_4, "INSERT INTO facts (project, content, valid_from, valid_until) VALUES ('p', 'x', '', 'ended')"
     ).close()
@@ -143,7 +143,7 @@ def test_an_end_that_is_not_a_time_does_not_reopen_the_fact(path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", [b"\xff", b" ", b"x" * (limits.CONTENT_BYTES_MAX + 1)])
-def test_a_row_that_cannot_be_a_fact_is_skipped_alone(path: Path, content: bytes) -> None:
+def test_only_the_invalid_row_is_skipped(path: Path, content: bytes) -> None:
     make(
         path,
         FACTS_4,
@@ -157,7 +157,7 @@ def test_a_row_that_cannot_be_a_fact_is_skipped_alone(path: Path, content: bytes
     assert [Item, Skip] == [type(fine), type(skipped)]
 
 
-def test_votes_are_no_facts_and_no_skips(path: Path) -> None:
+def test_votes_are_neither_facts_nor_skips(path: Path) -> None:
     make(
         path,
         FACTS_4,
@@ -168,7 +168,7 @@ def test_votes_are_no_facts_and_no_skips(path: Path) -> None:
     assert [] == read(path, "cortex4")
 
 
-def test_the_file_and_its_folder_stay_as_they_were(path: Path) -> None:
+def test_source_file_and_folder_are_unchanged(path: Path) -> None:
     connection = make(
         path,
         "PRAGMA journal_mode=WAL",
@@ -183,7 +183,7 @@ def test_the_file_and_its_folder_stay_as_they_were(path: Path) -> None:
     assert before == {file.name: file.read_bytes() for file in path.parent.iterdir()}
 
 
-def test_what_is_still_in_the_write_ahead_log_is_read(path: Path) -> None:
+def test_rows_in_the_write_ahead_log_are_read(path: Path) -> None:
     writer = make(
         path,
         "PRAGMA journal_mode=WAL",
@@ -206,7 +206,7 @@ def test_what_is_still_in_the_write_ahead_log_is_read(path: Path) -> None:
         "CREATE VIRTUAL TABLE facts USING fts5(id, content, fact_type)",
     ],
 )
-def test_a_file_of_something_else_is_refused(path: Path, schema: str) -> None:
+def test_unrelated_database_is_refused(path: Path, schema: str) -> None:
     make(path, schema).close()
 
     with pytest.raises(Invalid, match="not of a known program"):
@@ -260,7 +260,7 @@ def page_of_pages(child: int, size: int) -> bytes:
     return bytes(page)
 
 
-def test_pages_that_lead_to_each_other_hold_no_rows_without_end(path: Path) -> None:
+def test_exponential_page_references_are_bounded(path: Path) -> None:
     """Eight pages that each name the next one 300 times: 300 to the 8th rows in 50 KB."""
     make(path, FACTS_4, "INSERT INTO facts (project, content, valid_from) VALUES ('p', 'again', '')").close()
     connection = apsw.Connection(str(path))

@@ -205,7 +205,7 @@ def test_agents_and_votes_are_read_with_their_times_and_reasons(path: Path) -> N
     assert expected == found
 
 
-def test_a_vote_names_the_fact_as_its_item_does(path: Path) -> None:
+def test_vote_uses_the_same_fact_id_as_its_item(path: Path) -> None:
     found = trust(
         path,
         "DROP TABLE facts",
@@ -220,7 +220,7 @@ def test_a_vote_names_the_fact_as_its_item_does(path: Path) -> None:
     assert [1, 2, "a-3", 4, "012"] == [vote.fact for vote in found.votes] == ids
 
 
-def test_the_later_table_counts_and_within_one_the_later_vote(path: Path) -> None:
+def test_newer_table_and_later_vote_take_precedence(path: Path) -> None:
     found = trust(
         path,
         AGENTS,
@@ -240,7 +240,7 @@ def test_the_later_table_counts_and_within_one_the_later_vote(path: Path) -> Non
     ] == found.skips
 
 
-def test_names_become_fit_and_stay_apart(path: Path) -> None:
+def test_agent_names_are_sanitized_and_stay_distinct(path: Path) -> None:
     connection = make(path, AGENTS)
     olds = ["Ann Lee", "Ann-Lee", "Ann/Lee", "ann", "ann", "ann-2", "¿?", "x" * 70, "x" * 64, "a\nb", "  "]
     for number, old in enumerate(olds):
@@ -276,7 +276,7 @@ def test_no_two_agents_get_one_name(olds: list[str]) -> None:
     assert all(cortex4_votes._FIT.fullmatch(name) for name in names)
 
 
-def test_a_vote_that_cannot_be_one_is_skipped_alone(path: Path) -> None:
+def test_only_the_invalid_vote_is_skipped(path: Path) -> None:
     found = trust(
         path,
         VOTES_2.replace("vote INTEGER NOT NULL", "vote BLOB").replace("INTEGER NOT NULL REFERENCES facts(id)", "BLOB"),
@@ -302,7 +302,7 @@ def test_a_file_without_votes_has_none(path: Path) -> None:
     assert OldTrust(agents=[], votes=[], skips=[], notes=[], chains=[]) == trust(path)
 
 
-def test_views_and_tables_of_other_columns_are_named_not_read(path: Path) -> None:
+def test_views_and_unexpected_tables_are_reported_but_not_read(path: Path) -> None:
     endless = "WITH RECURSIVE n (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM n)"
     found = trust(
         path,
@@ -321,7 +321,7 @@ def test_views_and_tables_of_other_columns_are_named_not_read(path: Path) -> Non
     assert ([], [], []) == (found.agents, found.votes, found.chains)
 
 
-def test_what_is_over_a_limit_is_left_out_and_said(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rows_over_a_limit_are_skipped_and_reported(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cortex4_votes, "IMPORT_OLD_AGENTS_MAX", 2)
     monkeypatch.setattr(cortex4_votes, "IMPORT_OLD_VOTES_MAX", 4)
     monkeypatch.setattr(limits, "IMPORT_OLD_SKIPS_MAX", 2)
@@ -345,7 +345,7 @@ def test_what_is_over_a_limit_is_left_out_and_said(path: Path, monkeypatch: pyte
     ] == found.skips
 
 
-def test_a_reason_says_when_and_why_and_fits_a_vote() -> None:
+def test_reason_includes_date_and_cause_within_the_size_limit() -> None:
     vote = OldVote(
         fact=1, agent="a", vote=1, at="2025-11-02T10:00:00.000000Z", reason="seen", table="consensus_votes_v2"
     )
@@ -361,7 +361,7 @@ def test_a_reason_says_when_and_why_and_fits_a_vote() -> None:
 
 
 @pytest.mark.parametrize("form", TX_FORMS)
-def test_an_intact_chain_of_transactions_of_each_version_fits(path: Path, form: str) -> None:
+def test_intact_transaction_chain_of_each_version_verifies(path: Path, form: str) -> None:
     connection = make(path, TRANSACTIONS, ROOTS)
     transact(connection, form, 7)
     for start, end in ((1, 5), (6, 7)):
@@ -378,7 +378,7 @@ def test_an_intact_chain_of_transactions_of_each_version_fits(path: Path, form: 
     assert (2, True, "each root is that of its rows") == (roots.checked, roots.ok, roots.what)
 
 
-def test_a_chain_that_changed_its_form_on_the_way_fits(path: Path) -> None:
+def test_chain_with_mixed_hash_formats_verifies(path: Path) -> None:
     connection = make(path, TRANSACTIONS)
     last = transact(connection, "colons", 2)
     last = transact(connection, "nul", 2, prev=last)
@@ -405,7 +405,7 @@ def test_a_chain_that_changed_its_form_on_the_way_fits(path: Path) -> None:
         ("UPDATE transactions SET tenant_id = 'x' WHERE id = 3", "row 3", "its hash is not that of its columns"),
     ],
 )
-def test_a_changed_chain_says_where_it_does_not_fit_first(path: Path, change: str, first_bad: str, why: str) -> None:
+def test_tampered_chain_reports_the_first_bad_row(path: Path, change: str, first_bad: str, why: str) -> None:
     connection = make(path, TRANSACTIONS)
     transact(connection, "tenant", 5)
     connection.execute(change)
@@ -421,7 +421,7 @@ def test_a_changed_chain_says_where_it_does_not_fit_first(path: Path, change: st
     ("form", "first"),
     [("colons", "0" * 64), ("number", ""), ("text", None), ("number", "GENESIS"), ("bound", "GENESIS")],
 )
-def test_an_intact_chain_of_votes_of_each_version_fits(path: Path, form: str, first: str | None) -> None:
+def test_intact_vote_chain_of_each_version_verifies(path: Path, form: str, first: str | None) -> None:
     connection = make(path, VOTE_LEDGER, VOTE_ROOTS)
     cast(connection, form, 3, first)
     if form != "colons":
@@ -459,7 +459,7 @@ def test_an_edited_vote_is_found_in_each_version(path: Path, form: str, column: 
         ("DELETE FROM transactions", "its root is not that of the rows it is over"),
     ],
 )
-def test_a_root_of_other_rows_is_found(path: Path, change: str, why: str) -> None:
+def test_mismatched_merkle_root_is_detected(path: Path, change: str, why: str) -> None:
     connection = make(path, TRANSACTIONS, ROOTS)
     transact(connection, "nul", 5)
     connection.execute("INSERT INTO merkle_roots VALUES (9, ?, 1, 5, 5)", (root(hashes(connection, "transactions")),))
@@ -473,7 +473,7 @@ def test_a_root_of_other_rows_is_found(path: Path, change: str, why: str) -> Non
 
 
 @given(st.lists(st.text(max_size=3), min_size=1, max_size=70))
-def test_a_root_made_leaf_by_leaf_is_that_of_the_levels(leaves: list[str]) -> None:
+def test_incremental_root_equals_level_by_level_root(leaves: list[str]) -> None:
     tree = hash_chains._Tree()
 
     for leaf in leaves:
@@ -502,9 +502,7 @@ def test_a_root_made_leaf_by_leaf_is_that_of_the_levels(leaves: list[str]) -> No
         (["CREATE TABLE ledger_events (hash TEXT, prev_hash TEXT)"], "ledger_events", "how it was hashed is not known"),
     ],
 )
-def test_a_chain_in_a_form_that_is_not_known_is_not_checked(
-    path: Path, statements: list[str], table: str, why: str
-) -> None:
+def test_chain_in_an_unknown_format_is_not_checked(path: Path, statements: list[str], table: str, why: str) -> None:
     make(path, *statements).close()
 
     found = finding(path, table)
@@ -537,13 +535,13 @@ def test_a_chain_over_a_limit_is_not_checked(
     assert ChainFinding(table=table, checked=0, ok=False, first_bad=None, what=f"not checked: {why}") == found
 
 
-def test_an_empty_chain_has_nothing_that_does_not_fit(path: Path) -> None:
+def test_empty_chain_is_valid(path: Path) -> None:
     found = trust(path, TRANSACTIONS, ROOTS)
 
     assert [(0, True, "it has no rows")] * 2 == [(chain.checked, chain.ok, chain.what) for chain in found.chains]
 
 
-def test_a_file_of_something_else_is_refused(path: Path, tmp_path: Path) -> None:
+def test_unrelated_database_is_refused(path: Path, tmp_path: Path) -> None:
     apsw.Connection(str(path)).execute("CREATE TABLE agents (id TEXT, name TEXT)")
 
     with pytest.raises(Invalid, match="not of Cortex 4"):
@@ -571,7 +569,7 @@ def test_a_damaged_file_is_corrupt_not_a_crash(path: Path) -> None:
     assert {Corrupt} == outcomes
 
 
-def test_names_in_the_schema_that_are_not_text_are_none_of_ours(path: Path) -> None:
+def test_non_text_schema_names_are_ignored(path: Path) -> None:
     make(path, AGENTS, TRANSACTIONS, "INSERT INTO agents (id, name) VALUES ('a', 'ann')").close()
     data = path.read_bytes()
     path.write_bytes(
@@ -584,7 +582,7 @@ def test_names_in_the_schema_that_are_not_text_are_none_of_ours(path: Path) -> N
     assert [] == found.chains
 
 
-def test_reading_leaves_the_file_and_its_folder_as_they_were(path: Path) -> None:
+def test_source_file_and_folder_are_unchanged(path: Path) -> None:
     make(path, AGENTS, VOTES_1, TRANSACTIONS, "INSERT INTO agents (id, name) VALUES ('a', 'a')").close()
     before = {file.name: file.read_bytes() for file in path.parent.iterdir()}
 

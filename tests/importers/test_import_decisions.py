@@ -31,7 +31,7 @@ def write_sample(name):
 
 
 @pytest.mark.parametrize("name", [*SAMPLES, "vault", "xlsx", "zip"])
-def test_decisions_stand(name, tmp_path, monkeypatch):
+def test_reimport_preserves_user_decisions(name, tmp_path, monkeypatch):
     monkeypatch.setenv("CORTEX_HOME", str(tmp_path / "home"))
     monkeypatch.chdir(tmp_path)
     paths = [write_sample(name)]

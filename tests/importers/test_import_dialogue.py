@@ -127,7 +127,7 @@ def test_a_message_that_is_not_a_turn_is_skipped(tmp_path: Path, message: object
     assert Skip("line 1, item 1", reason, loss="nothing" not in reason) == skip(path, "dialogue")
 
 
-def test_other_keys_of_a_message_are_named(tmp_path: Path) -> None:
+def test_unknown_message_keys_are_reported(tmp_path: Path) -> None:
     path = write(tmp_path, json.dumps([{"id": 1, "role": "admin", "text": "Ann deploys", "room": "ops", "name": None}]))
 
     assert "the key 'room' of a message is not imported" == notices(path, "dialogue")

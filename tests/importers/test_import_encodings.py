@@ -52,7 +52,7 @@ def test_an_old_encoding_is_recognised_and_named(tmp_path: Path, encoding: str, 
     assert f"read as {encoding}" in notices(path, "text")
 
 
-def test_encodings_that_fit_equally_are_named_and_the_option_decides(tmp_path: Path) -> None:
+def test_ambiguous_encoding_is_reported_and_the_option_decides(tmp_path: Path) -> None:
     path = write(tmp_path, "akşam".encode("cp1254"))
 
     with pytest.raises(Invalid, match=r"windows-1254 \('akşam'\)"):
@@ -80,7 +80,7 @@ def test_an_impossible_option_is_refused(options: ReadOptions) -> None:
         importers.check_options(options)
 
 
-def test_a_close_second_encoding_is_named_with_its_reading(tmp_path: Path) -> None:
+def test_runner_up_encoding_is_reported_with_a_sample(tmp_path: Path) -> None:
     path = write(tmp_path, "Spotkanie w środę".encode("cp1250"))
 
     assert "windows-1250 ('środę')" in notices(path, "text")

@@ -57,7 +57,7 @@ def test_every_field_of_a_fact_comes_back(tmp_path: Path) -> None:
     assert [expected] == found
 
 
-def test_where_a_fact_comes_from_is_kept_and_what_is_computed_is_not(tmp_path: Path) -> None:
+def test_provenance_is_preserved_and_computed_fields_are_dropped(tmp_path: Path) -> None:
     path = write(
         tmp_path,
         line(
@@ -73,7 +73,7 @@ def test_where_a_fact_comes_from_is_kept_and_what_is_computed_is_not(tmp_path: P
     assert found.key is None
 
 
-def test_the_first_origin_of_a_fact_stays(tmp_path: Path) -> None:
+def test_original_provenance_is_preserved(tmp_path: Path) -> None:
     path = write(tmp_path, line(content="x", id="second", meta={"imported": {"id": "first"}}))
 
     (found,) = items(path, "jsonl")
@@ -92,7 +92,7 @@ def test_a_retired_fact_is_not_revived(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "extra", [{"mood": "good"}, {"mapping": {"a": 1}}, {"confidence": 0.9}, {"seq": True}, {"meta": [1]}]
 )
-def test_a_key_that_fits_no_field_is_kept_in_meta_and_named(tmp_path: Path, extra: dict[str, Any]) -> None:
+def test_unknown_key_goes_into_meta_and_is_reported(tmp_path: Path, extra: dict[str, Any]) -> None:
     path = write(tmp_path, line(content="x", tag="a, b", **extra))
 
     (found,) = items(path, importers.detect(path))
@@ -119,14 +119,14 @@ def test_notes_are_found_in_every_arrangement(tmp_path: Path, text: str) -> None
     assert not any(isinstance(entry, Skip) and entry.loss for entry in found)
 
 
-def test_the_key_of_the_content_can_be_named(tmp_path: Path) -> None:
+def test_content_key_is_configurable(tmp_path: Path) -> None:
     path = write(tmp_path, line(wisdom="a") * 2)
 
     assert "--column content=" in read(path, "jsonl")[0].reason
     assert "a" == read(path, "jsonl", ReadOptions(columns=("wisdom",)))[0].content
 
 
-def test_a_document_reads_alike_wherever_the_window_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_parsing_does_not_depend_on_buffer_boundaries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     values = [{"a": "é\N{GRINNING FACE}\\" * 9, "b": [True, None]}, 12345.678e9, "x" * 70]
     path = write(tmp_path, json.dumps({"count": 1234, "notes": values}, indent=1))
 
@@ -160,7 +160,7 @@ def test_a_document_reads_alike_wherever_the_window_ends(tmp_path: Path, monkeyp
         ({"content": "x", "valid_from": "2026-01-02T00:00:00Z", "valid_until": "2026-01-01T00:00:00Z"}, "ends at"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_a_fact_is_skipped_with_its_reason(tmp_path: Path, fields: dict[str, Any], reason: str) -> None:
+def test_invalid_fact_is_skipped_with_a_reason(tmp_path: Path, fields: dict[str, Any], reason: str) -> None:
     path = write(tmp_path, line(**fields))
 
     found = skip(path, "jsonl")
@@ -205,7 +205,7 @@ def test_a_bad_line_does_not_stop_the_next(tmp_path: Path) -> None:
     assert ("last", "line 10") == (last.content, last.where) if isinstance(last, Item) else None
 
 
-def test_a_line_over_the_limit_is_skipped_without_being_kept(tmp_path: Path) -> None:
+def test_oversized_line_is_skipped_without_buffering(tmp_path: Path) -> None:
     path = write(tmp_path, b'{"content": "a"}\n' + b"x" * (2 * limits.IMPORT_LINE_BYTES_MAX) + b'\n{"content": "b"}\n')
 
     first, skipped, last = read(path, "jsonl")
@@ -240,7 +240,7 @@ def test_one_object_over_several_lines_is_one_fact(tmp_path: Path) -> None:
     assert ["a"] == [item.content for item in found]
 
 
-def test_an_array_that_ends_too_early_is_read_up_to_there(tmp_path: Path) -> None:
+def test_truncated_array_is_read_up_to_the_cut(tmp_path: Path) -> None:
     path = write(tmp_path, '[{"content": "a"}, {"con')
 
     first, found = read(path, "jsonl")

@@ -78,7 +78,7 @@ def test_each_section_with_text_is_a_fact_with_its_path(tmp_path: Path) -> None:
         "- a\n---",
     ],
 )
-def test_what_commonmark_does_not_take_for_a_heading_is_text(tmp_path: Path, block: str) -> None:
+def test_commonmark_non_headings_are_text(tmp_path: Path, block: str) -> None:
     path = write(tmp_path, f"# Yes\n\nA.\n\n{block}\n\nB.\n")
 
     (found,) = items(path, "markdown")
@@ -140,7 +140,7 @@ text
 """
 
 
-def test_what_front_matter_says_stands_in_the_meta_and_does_not_move_the_lines(tmp_path: Path) -> None:
+def test_front_matter_goes_into_meta_without_shifting_line_numbers(tmp_path: Path) -> None:
     path = write(tmp_path, FRONT)
 
     comment, described, item = (entry for entry in read(path, "markdown") if isinstance(entry, Item | Skip))
@@ -174,14 +174,14 @@ def test_what_front_matter_says_stands_in_the_meta_and_does_not_move_the_lines(t
         ("globs: *.ts\nalwaysApply: true", "text"),
     ],
 )
-def test_a_rule_says_what_it_is_for(tmp_path: Path, front: str, said: str) -> None:
+def test_rule_text_includes_its_scope(tmp_path: Path, front: str, said: str) -> None:
     path = write(tmp_path, f"---\n{front}\n---\ntext\n")
 
     assert [said] == [item.content for item in items(path, "markdown")]
 
 
 @pytest.mark.parametrize("line", [b"a: \xff", b"a: \0"])
-def test_front_matter_that_cannot_be_read_keeps_no_section_out(tmp_path: Path, line: bytes) -> None:
+def test_invalid_front_matter_does_not_block_sections(tmp_path: Path, line: bytes) -> None:
     path = write(tmp_path, b"\xef\xbb\xbf---\n" + line + b"\n---\ntext\n")
 
     item, skipped = read(path, "markdown")
@@ -191,7 +191,7 @@ def test_front_matter_that_cannot_be_read_keeps_no_section_out(tmp_path: Path, l
     assert {"path": [], "line": 4} == item.meta
 
 
-def test_what_cortex_wrote_itself_is_not_read_back(tmp_path: Path) -> None:
+def test_sections_written_by_cortex_are_skipped(tmp_path: Path) -> None:
     path = write(tmp_path, "# A\n\none\n\n<!-- cortex:begin -->\n## Memory\n\nRecall.\n<!-- cortex:end -->\n\ntwo\n")
 
     skipped, item = read(path, "markdown")
@@ -201,13 +201,13 @@ def test_what_cortex_wrote_itself_is_not_read_back(tmp_path: Path) -> None:
     assert ["one", "two"] == item.content.removeprefix("A:").split()
 
 
-def test_a_line_that_is_nearly_a_mark_of_cortex_takes_linear_time(tmp_path: Path) -> None:
+def test_near_match_of_a_cortex_marker_takes_linear_time(tmp_path: Path) -> None:
     path = write(tmp_path, "# A\n<!--cortex " + "begin " * 200_000 + "-->" * 200_000 + "x\n")
 
     assert 1 <= len(read(path, "markdown"))
 
 
-def test_sections_about_decisions_are_decisions_and_can_be_read_alone(tmp_path: Path) -> None:
+def test_decision_sections_are_typed_and_selectable(tmp_path: Path) -> None:
     path = write(
         tmp_path, "# Tool\n\nDoes.\n\n## Design decisions\n\nOne file.\n\n### Why\n\nSimple.\n\n## Use\n\nRun.\n"
     )
@@ -222,7 +222,7 @@ def test_sections_about_decisions_are_decisions_and_can_be_read_alone(tmp_path: 
     assert found == [item for item in items(path, "markdown") if item.type == "decision"]
 
 
-def test_a_rule_at_the_start_is_not_front_matter(tmp_path: Path) -> None:
+def test_leading_horizontal_rule_is_not_front_matter(tmp_path: Path) -> None:
     path = write(tmp_path, "---\n\n# A\n\ntext\n")
 
     found = items(path, "markdown")
@@ -230,7 +230,7 @@ def test_a_rule_at_the_start_is_not_front_matter(tmp_path: Path) -> None:
     assert ["A: text"] == [item.content for item in found]
 
 
-def test_rules_between_sections_are_not_facts(tmp_path: Path) -> None:
+def test_horizontal_rules_are_not_facts(tmp_path: Path) -> None:
     path = write(tmp_path, "# A\n\n---\n\n## B\n\n***\n")
 
     assert ["A > B"] == [item.content for item in items(path, "markdown")]
@@ -248,7 +248,7 @@ def test_a_long_section_is_split_between_blocks(tmp_path: Path) -> None:
     assert all(len(item.content) <= sections.IMPORT_SECTION_BYTES_MAX + 10 for item in found)
 
 
-def test_a_block_that_is_too_long_alone_is_cut_and_nothing_is_lost(tmp_path: Path) -> None:
+def test_oversized_block_is_split_without_loss(tmp_path: Path) -> None:
     words = [f"word{number}" for number in range(100_000)]
     path = write(tmp_path, "# A\n\n" + " ".join(words) + "\n")
 

@@ -51,7 +51,7 @@ def test_the_whole_graph_in_one_document_is_read_alike(tmp_path: Path) -> None:
         ({"type": "relation", "from": "", "to": "Acme", "relationType": "x"}, "the relation has no `from`"),
     ],
 )
-def test_what_is_incomplete_is_skipped_with_its_reason(tmp_path: Path, record: object, reason: str) -> None:
+def test_incomplete_entry_is_skipped_with_a_reason(tmp_path: Path, record: object, reason: str) -> None:
     path = write(tmp_path, json.dumps(record))
 
     assert reason == skip(path, "mcp-memory").reason
@@ -67,7 +67,7 @@ def test_what_is_incomplete_is_skipped_with_its_reason(tmp_path: Path, record: o
         ({"from_entity": "Ann", "to_entity": "Bo", "relation_type": "knows"}, "Ann knows Bo"),
     ],
 )
-def test_the_lines_of_forks_are_read_by_their_keys(tmp_path: Path, record: object, content: str) -> None:
+def test_formats_of_forks_are_recognised_by_their_keys(tmp_path: Path, record: object, content: str) -> None:
     path = write(tmp_path, json.dumps(record))
 
     assert [content] == [item.content for item in items(path, detect(path))]

@@ -1,4 +1,4 @@
-"""What mem0 returns or exports."""
+"""API responses and exports of mem0."""
 
 import json
 from pathlib import Path
@@ -48,7 +48,7 @@ def test_every_shape_gives_the_same_fact(tmp_path: Path, document: object, inden
     assert expected == found
 
 
-def test_camel_case_names_are_the_same_names(tmp_path: Path) -> None:
+def test_camel_case_names_are_accepted(tmp_path: Path) -> None:
     path = write(tmp_path, json.dumps([{"memory": "x", "userId": "ann", "createdAt": "2026-01-05T08:00:00Z"}]))
 
     (found,) = items(path, "mem0")
@@ -57,7 +57,7 @@ def test_camel_case_names_are_the_same_names(tmp_path: Path) -> None:
     assert "2026-01-05T08:00:00.000000Z" == found.valid_from
 
 
-def test_a_time_without_an_offset_is_kept_but_not_believed(tmp_path: Path) -> None:
+def test_time_without_an_offset_goes_only_into_meta(tmp_path: Path) -> None:
     path = write(tmp_path, json.dumps([{"memory": "x", "created_at": "2026-01-05T08:00:00"}]))
 
     (found,) = items(path, "mem0")
@@ -87,7 +87,7 @@ def test_relations_are_facts(tmp_path: Path, far_end: str) -> None:
         ({"relations": [{"source": "a", "target": "b"}]}, "'type'"),
     ],
 )
-def test_what_is_incomplete_is_skipped_with_its_reason(tmp_path: Path, document: object, reason: str) -> None:
+def test_incomplete_entry_is_skipped_with_a_reason(tmp_path: Path, document: object, reason: str) -> None:
     path = write(tmp_path, json.dumps(document))
 
     assert reason in skip(path, "mem0").reason

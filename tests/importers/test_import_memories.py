@@ -41,7 +41,7 @@ def write_memory(tmp_path: Path, **fields: Any) -> Path:
 
 
 @pytest.mark.parametrize("form", DATABASES)
-def test_a_database_gives_what_its_program_still_believes(tmp_path: Path, form: str) -> None:
+def test_only_current_memories_are_read_from_a_database(tmp_path: Path, form: str) -> None:
     path = make_database(tmp_path, DATABASES[form])
     before = path.read_bytes()
 
@@ -62,7 +62,7 @@ def test_the_database_of_a_known_program_is_named(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "end", [{"state": "deleted"}, {"state": "paused"}, {"deletedAt": CREATED}, {"expiration_date": "2020-02-01"}]
 )
-def test_what_was_deleted_or_expired_is_left_out(tmp_path: Path, text_key: str, end: dict[str, str]) -> None:
+def test_deleted_and_expired_memories_are_skipped(tmp_path: Path, text_key: str, end: dict[str, str]) -> None:
     path = write_memory(tmp_path, **{text_key: "x"}, **end)
 
     assert not skip(path, importers.detect(path)).loss

@@ -41,7 +41,7 @@ def relations(found: list[Item]) -> list[str]:
         ),
     ],
 )
-def test_what_a_note_says_is_in_its_facts(tmp_path: Path, text: str, facts: list[str]) -> None:
+def test_note_text_becomes_facts(tmp_path: Path, text: str, facts: list[str]) -> None:
     assert facts == [item.content for item in items(write(tmp_path, text), "markdown")]
 
 
@@ -84,7 +84,7 @@ def test_a_note_of_a_vault_has_its_name_links_and_tags(tmp_path: Path) -> None:
     assert [f"Mower / {link}" for link in links] == relations(found)
 
 
-def test_observations_of_basic_memory_are_facts_and_its_relations_have_names(tmp_path: Path) -> None:
+def test_basic_memory_observations_and_relations_are_imported(tmp_path: Path) -> None:
     text = "---\ntitle: Shop\npermalink: shop\n---\n- [decision] Cards only #pay\n- [x] done\n- needs [[Bank]] (now)\n"
 
     rest, observation = found = items(write(tmp_path, text), "markdown")

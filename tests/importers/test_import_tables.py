@@ -57,7 +57,7 @@ def test_an_ambiguous_date_needs_the_order(tmp_path: Path) -> None:
         *("Fri Jan 2 13:00:00 2026", "January 2nd, 2026 at 1:00\u202fPM", "2026年1月2日 13:00", 1767355200000),
     ],
 )
-def test_spellings_of_one_instant(written: object) -> None:
+def test_date_formats_parse_to_the_same_instant(written: object) -> None:
     assert "2026-01-02T12:00:00.000000Z" == DateReader(ReadOptions(timezone="+01:00")).read(written)
 
 
@@ -82,7 +82,7 @@ def test_unknown_columns_are_listed_and_can_be_named(tmp_path: Path) -> None:
     assert [("task", "2026-01-02")] == summarize(path, columns=("content=wisdom", "date=1"))
 
 
-def test_a_description_stands_in_for_an_empty_note(tmp_path: Path) -> None:
+def test_description_replaces_an_empty_note(tmp_path: Path) -> None:
     assert [("a", ""), ("c", "")] == summarize(write(tmp_path, "notes,description\na,b\n,c\n", "n.csv"))
 
 
@@ -98,7 +98,7 @@ def test_a_single_column_keeps_its_commas_and_quotations(tmp_path: Path) -> None
     assert ["Use pnpm, not npm", '"Done" means tested', "Rest"] == [text for text, _ in summarize(path)]
 
 
-def test_torn_rows_are_losses_with_their_line(tmp_path: Path) -> None:
+def test_malformed_rows_are_reported_with_their_line(tmp_path: Path) -> None:
     unclosed, torn, whole = summarize(write(tmp_path, 'tag,note\na,b,c\na,"x\ny"\na,"z\na,w\n', "n.csv"))
 
     assert torn.startswith("line 2: the row has 3 cells")
@@ -147,7 +147,7 @@ def test_yaml_aliases_cannot_multiply_a_file(tmp_path: Path) -> None:
     assert "aliases repeat too much" in reason
 
 
-def test_a_title_is_left_out_only_where_the_text_begins_with_its_words(tmp_path: Path) -> None:
+def test_title_is_omitted_only_if_the_text_starts_with_it(tmp_path: Path) -> None:
     path = write(tmp_path, "name,note\nAnn,Annual leave in May\nAnn,Ann is away\n発表,発表は金曜日\n")
 
     assert ["Ann: Annual leave in May", "Ann is away", "発表: 発表は金曜日"] == [
@@ -162,7 +162,7 @@ def test_a_row_whose_time_of_deletion_is_zero_is_not_deleted(tmp_path: Path, nev
     assert [Item, Skip] == [type(entry) for entry in read(path, "csv")]
 
 
-def test_rows_that_share_a_slot_are_reported(tmp_path: Path) -> None:
+def test_rows_that_share_a_fact_key_are_reported(tmp_path: Path) -> None:
     distinct = write(tmp_path, "slot,note\nmorning,Standup\nnoon,Lunch\n", "a")
     shared = write(tmp_path, "slot,note\nmorning,Standup\nmorning,Check mail\n", "b")
 

@@ -35,7 +35,7 @@ def test_a_long_paragraph_is_split_at_sentence_ends(tmp_path: Path) -> None:
     assert ["line 1", "line 40", "line 79"] == [item.where for item in found]
 
 
-def test_a_file_without_blank_lines_is_cut_rather_than_held(tmp_path: Path) -> None:
+def test_file_without_blank_lines_is_split_while_streaming(tmp_path: Path) -> None:
     path = write(tmp_path, "word word word\n" * 50_000)
 
     found = items(path, "text")
@@ -53,7 +53,7 @@ def test_bytes_that_are_not_utf8_skip_their_paragraph_only(tmp_path: Path) -> No
     assert ["line 1", "line 7"] == [first.where, last.where]
 
 
-def test_a_line_over_the_limit_does_not_take_its_neighbours_along(tmp_path: Path) -> None:
+def test_oversized_line_is_skipped_without_its_neighbours(tmp_path: Path) -> None:
     path = write(tmp_path, b"before\n" + b"x" * (limits.IMPORT_LINE_BYTES_MAX + 1) + b"\nafter\n")
 
     found = read(path, "text")
@@ -69,7 +69,7 @@ def test_a_blank_file_has_no_entries(tmp_path: Path, content: bytes) -> None:
 
 
 @given(st.text(alphabet="ab.?! \n。", max_size=400), st.integers(1, 50))
-def test_pieces_fit_and_together_say_what_the_text_says(text: str, chars_max: int) -> None:
+def test_pieces_fit_the_limit_and_preserve_the_text(text: str, chars_max: int) -> None:
     found = list(split_text.split(text, chars_max))
 
     assert all(0 < len(piece) <= chars_max for _, piece in found)

@@ -1,4 +1,4 @@
-"""What holds of all formats: detection, limits of files, and that no bytes break a reader."""
+"""Properties of all formats: detection, file limits, and robustness against arbitrary bytes."""
 
 import json
 import os
@@ -78,7 +78,7 @@ def test_binary_data_is_named_and_refused(tmp_path: Path, content: bytes, found:
         importers.detect(path)
 
 
-def test_a_text_that_nothing_closes_is_looked_at_once(tmp_path: Path) -> None:
+def test_unterminated_string_is_scanned_once(tmp_path: Path) -> None:
     path = write(tmp_path, '{"a' + '\\"' * files.IMPORT_SNIFF_BYTES, "a.txt")
 
     assert {"jsonl"} == {importers.detect(path) for _ in range(50)}
@@ -91,7 +91,7 @@ def test_latin1_text_is_text(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("format_name", importers.FORMATS)
-def test_a_file_that_is_not_there_is_not_found_before_reading(tmp_path: Path, format_name: str) -> None:
+def test_missing_file_raises_before_reading(tmp_path: Path, format_name: str) -> None:
     with pytest.raises(NotFound, match=r"none\.md"):
         importers.read(tmp_path / "none.md", format_name, name="none.md")
 
@@ -129,7 +129,7 @@ def test_every_format_is_documented() -> None:
     assert [] == [name for name in importers.FORMATS if f"`{name}`" not in page]
 
 
-def test_an_unknown_format_is_answered_with_the_nearest(tmp_path: Path) -> None:
+def test_unknown_format_suggests_the_closest(tmp_path: Path) -> None:
     path = write(tmp_path, b"")
 
     with pytest.raises(Invalid, match="did you mean mem0"):
@@ -225,7 +225,7 @@ def test_no_json_values_break_a_reader(tmp_path: Path, form: str) -> None:
 @pytest.mark.parametrize(
     "unit", [".", ")", "#", "[", "`", "*", "> ", "- ", "![", "<", "A:", "[a", "a b ", "((", "&", "\\", "a.) "]
 )
-def test_long_runs_of_one_thing_take_no_more_than_linear_time(tmp_path: Path, form: str, unit: str) -> None:
+def test_long_repetitions_take_linear_time(tmp_path: Path, form: str, unit: str) -> None:
     path = write(tmp_path, "# " + unit * (60_000 // len(unit)))
 
     found = read(path, form)

@@ -63,7 +63,7 @@ def run(home: Home, *words: str) -> "subprocess.CompletedProcess[str]":
     return subprocess.CompletedProcess(words, process.returncode, out.decode(), errors.decode())
 
 
-def test_hooks_and_tools_form_one_session_without_any_text_in_the_record(home: Home) -> None:
+def test_hooks_and_tools_form_one_session_that_records_no_text(home: Home) -> None:
     home.store(INVOICES)
     briefing = json.loads(home.hook("claude-code", "SessionStart", session_id="1", transcript_path=""))
     home.store(QUEUE)
@@ -96,7 +96,7 @@ def test_hooks_and_tools_form_one_session_without_any_text_in_the_record(home: H
     assert QUEUE in home.run("activity", session.id)
 
 
-def test_the_told_revision_is_shown_with_what_became_of_it(home: Home) -> None:
+def test_shown_revision_is_listed_with_its_current_state(home: Home) -> None:
     with home.open() as memory:
         revised, replaced, retracted, _ = (memory.store(text) for text in ("Use tabs", QUEUE, INVOICES, "Tea at four"))
         memory.store("The port is 80", key="port")
@@ -132,7 +132,7 @@ def test_a_fact_that_is_resolved_as_false_is_marked(home: Home) -> None:
     assert f"knowledge  {INVOICES}" in shown
 
 
-def test_a_client_without_sessions_is_answered_with_those_that_have_some(home: Home) -> None:
+def test_client_without_sessions_suggests_other_clients(home: Home) -> None:
     home.store(INVOICES)
     for client in ("codex", "claude-code"):
         home.answer(client, "SessionStart", session_id=client)
@@ -142,7 +142,7 @@ def test_a_client_without_sessions_is_answered_with_those_that_have_some(home: H
     assert "That client has no sessions. These clients do: claude-code, codex." == shown.strip()
 
 
-def test_what_hooks_save_belongs_to_the_session(home: Home) -> None:
+def test_facts_saved_by_hooks_belong_to_the_session(home: Home) -> None:
     home.store(INVOICES)
     home.answer("claude-code", "UserPromptSubmit", prompt="From now on, always run the linter before you commit.")
     home.answer("claude-code", "SessionEnd", prompt="Count blank lines too", last_assistant_message=QUEUE)
@@ -172,7 +172,7 @@ def test_forget_leaves_no_trace(home: Home, private: bool, by_tag: bool) -> None
     assert [[("briefing", [INVOICES], [])]] == [outline(session) for session in list_sessions(home)]
 
 
-def test_forget_says_if_the_record_cannot_be_changed_and_doctor_finishes(home: Home) -> None:
+def test_forget_reports_an_unwritable_record_and_doctor_finishes(home: Home) -> None:
     with home.open() as memory:
         fact = memory.store(QUEUE)
         home.answer("claude-code", "SessionStart")
@@ -206,7 +206,7 @@ def test_no_keep_clears_the_record_and_reaches_the_server(home: Home) -> None:
     assert ["claude-code", "codex"] == [session.client for session in list_sessions(home)]
 
 
-def test_no_keep_in_one_project_survives_an_install_for_all_and_claims_no_more(home: Home) -> None:
+def test_project_no_keep_survives_a_global_install_and_stays_local(home: Home) -> None:
     home.store(INVOICES)
     assert 0 == run(home, "install", "--client", "claude-code", "--scope", "project", "--no-keep").returncode
     assert 0 == run(home, "install", "--client", "claude-code").returncode
@@ -229,7 +229,7 @@ def test_no_keep_works_for_a_client_without_hooks(home: Home) -> None:
     assert "keeps no sessions" in home.run("status")
 
 
-def test_no_keep_of_an_earlier_install_reaches_the_server_through_its_hook(home: Home) -> None:
+def test_earlier_no_keep_reaches_the_server_through_its_hook(home: Home) -> None:
     home.store(INVOICES)
     home.answer("claude-code", "SessionStart", "--no-keep")
     with connect(home) as server:
@@ -238,7 +238,7 @@ def test_no_keep_of_an_earlier_install_reaches_the_server_through_its_hook(home:
     assert ([], "") == (list_sessions(home), read_record(home))
 
 
-def test_an_agent_with_a_name_of_its_own_was_shown_what_its_client_was(home: Home) -> None:
+def test_named_agent_inherits_the_facts_shown_to_its_client(home: Home) -> None:
     with home.open() as memory:
         briefed = memory.store(INVOICES).id
         home.answer("claude-code", "SessionStart")
@@ -251,7 +251,7 @@ def test_an_agent_with_a_name_of_its_own_was_shown_what_its_client_was(home: Hom
     assert [{briefed}, {briefed}, set()] == shown
 
 
-def test_a_record_that_cannot_be_written_fails_nothing(home: Home) -> None:
+def test_unwritable_record_causes_no_failure(home: Home) -> None:
     home.store(INVOICES)
     (home.own / "cortex.db.activity").write_text("not a folder")
 

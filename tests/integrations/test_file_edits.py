@@ -1,4 +1,4 @@
-"""What Cortex puts into a host's configuration comes out again, whatever else stands there."""
+"""Edits to a client's configuration are reversible, whatever else the file contains."""
 
 from pathlib import Path
 
@@ -32,7 +32,7 @@ JSON_HOSTS = [host for host in HOSTS if host.servers.form != "toml"]
 
 
 @given(DOCUMENTS.flatmap(written), st.sampled_from(JSON_HOSTS), st.booleans())
-def test_what_is_put_in_comes_out_again(text: str, host: ClientProgram, hooks: bool) -> None:
+def test_edit_is_reversible(text: str, host: ClientProgram, hooks: bool) -> None:
     path = Path("settings.json")
     edit = (
         hooks_entry.hooks_edit(host, path, LAUNCH)

@@ -1,4 +1,4 @@
-"""What hooks tell about the code: the map, and the lines after an edit."""
+"""Code context from hooks: the map, and the notes after an edit."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -98,7 +98,7 @@ def test_no_process_waits_for_the_map_while_the_worker_indexes(hook: Hook, monke
         ("vscode", "PostToolUse", "multi_replace_string_in_file", {"replacements": [{"filePath": "billing.py"}]}),
     ],
 )
-def test_an_edit_is_told_what_it_touches_once(
+def test_edit_impact_is_reported_once(
     hook: Hook, shop: Repository, host: str, event: str, tool: str, arguments: object
 ) -> None:
     hook(host, "SessionStart")

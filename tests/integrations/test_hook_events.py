@@ -1,4 +1,4 @@
-"""What hooks make of the words of a host."""
+"""Parsing the hook events that clients send."""
 
 import json
 import stat
@@ -11,7 +11,7 @@ from cortex.integrations.clients import HOSTS
 from cortex.integrations.hooks import events
 
 
-def test_every_event_that_is_asked_for_is_answered() -> None:
+def test_every_installed_event_has_an_action() -> None:
     asked = {event for host in HOSTS for event in host.events}
 
     assert set() == {event for event in asked if events.action_for(event) is None}
@@ -28,7 +28,7 @@ def test_every_event_that_is_asked_for_is_answered() -> None:
         ({"prompt_id": "1"}, {}, "windsurf"),
     ],
 )
-def test_whoever_runs_a_hook_of_claude_code_is_known_by_its_words(
+def test_caller_of_a_claude_code_hook_is_detected_from_the_payload(
     told: dict[str, object], environ: dict[str, str], caller: str
 ) -> None:
     assert caller == events.read("claude-code", "SessionStart", json.dumps(told).encode(), environ).host
@@ -43,7 +43,7 @@ def test_whoever_runs_a_hook_of_claude_code_is_known_by_its_words(
         ({"workspace_roots": []}, "/from/environment"),
     ],
 )
-def test_the_folder_of_a_session_is_the_one_that_it_works_in(told: dict[str, object], folder: str) -> None:
+def test_session_folder_is_the_working_directory(told: dict[str, object], folder: str) -> None:
     said = b"\xef\xbb\xbf" + json.dumps(told).encode()
 
     assert Path(folder) == events.read("cursor", "stop", said, {"CLAUDE_PROJECT_DIR": "/from/environment"}).folder
@@ -62,7 +62,7 @@ def test_a_hook_uses_the_home_that_it_is_given(home: Home) -> None:
     assert not home.own.exists()
 
 
-def test_what_hooks_keep_is_for_its_owner_alone(home: Home) -> None:
+def test_hook_files_are_accessible_only_to_their_owner(home: Home) -> None:
     home.hook("codex", "SessionEnd", session_id="1", prompt="Count blank lines")
     home.run("hook", "nobody", "SessionEnd")
 

@@ -1,4 +1,4 @@
-"""What each turn of a session leaves: its share of the episode, and its lessons as private facts."""
+"""Each turn of a session contributes to the episode, and its lessons become private facts."""
 
 from pathlib import Path
 from typing import Any

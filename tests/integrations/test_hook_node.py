@@ -1,4 +1,4 @@
-"""`cortex hook` where the settings name a node instead of a file."""
+"""`cortex hook` with a server configured instead of a local database."""
 
 from uuid import uuid4
 
@@ -18,7 +18,7 @@ def node(home: Home, shared_node: Node) -> Node:
     return shared_node
 
 
-def test_a_node_is_told_what_happened_and_says_what_is_known(home: Home, node: Node) -> None:
+def test_hooks_save_and_recall_through_a_server(home: Home, node: Node) -> None:
     home.hook("codex", "SessionEnd", session_id="1", prompt="Count blank lines too", last_assistant_message=FOUND)
     home.save()
 
@@ -28,7 +28,7 @@ def test_a_node_is_told_what_happened_and_says_what_is_known(home: Home, node: N
     assert "" == home.trouble()
 
 
-def test_with_a_key_for_one_agent_a_session_is_kept_under_its_name(home: Home, node: Node) -> None:
+def test_agent_bound_key_saves_the_session_under_that_agent(home: Home, node: Node) -> None:
     with cortex.open(node.url, key=node.key) as memory:
         made = memory.create_key(name="laptop", scopes=["write"], agent="builder")
     home.environ |= {"CORTEX_KEY": made.secret, "CORTEX_AGENT": "somebody"}
@@ -42,7 +42,7 @@ def test_with_a_key_for_one_agent_a_session_is_kept_under_its_name(home: Home, n
     assert "" == home.trouble()
 
 
-def test_a_node_that_is_gone_is_met_with_silence_and_written_down(home: Home) -> None:
+def test_unreachable_server_is_logged_silently(home: Home) -> None:
     home.environ["CORTEX_URL"] = "http://127.0.0.1:9"
 
     assert "" == home.hook("codex", "SessionStart", session_id="1")

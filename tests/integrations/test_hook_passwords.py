@@ -1,4 +1,4 @@
-"""A password that a prompt gives in a sentence stays out of the memory, and the session is kept all the same."""
+"""A password mentioned in a prompt is not stored, but the session is still saved."""
 
 from homes import Home
 

@@ -53,7 +53,7 @@ def test_each_client_gets_the_fact_in_its_own_form(home: Home) -> None:
         assert "Invoices" not in text
 
 
-def test_a_fact_is_told_again_only_when_it_changes_and_never_once_it_is_false(home: Home) -> None:
+def test_fact_is_shown_again_only_if_changed_and_never_if_false(home: Home) -> None:
     with home.open() as memory:
         fact = memory.store(FACT)
         assert FACT in fire(home, "SessionStart")
@@ -76,21 +76,21 @@ def test_a_fact_is_told_again_only_when_it_changes_and_never_once_it_is_false(ho
     ("event", "source", "again"),
     [("PreCompact", "", True), ("SessionStart", "clear", True), ("SessionStart", "resume", False)],
 )
-def test_what_the_model_lost_is_told_again(home: Home, event: str, source: str, again: bool) -> None:
+def test_facts_are_shown_again_after_context_loss(home: Home, event: str, source: str, again: bool) -> None:
     home.store(FACT)
     assert FACT in fire(home)
 
     assert again == (FACT in fire(home, event, source=source) + fire(home))
 
 
-def test_gemini_is_told_again_when_it_resumes(home: Home) -> None:
+def test_facts_are_shown_again_when_gemini_resumes(home: Home) -> None:
     home.store(FACT)
     fire(home, "SessionStart", "gemini", source="startup")
 
     assert FACT in fire(home, "SessionStart", "gemini", source="resume")
 
 
-def test_what_a_tool_told_is_known_until_a_compaction(home: Home) -> None:
+def test_tool_results_are_not_repeated_until_compaction(home: Home) -> None:
     with home.open() as memory:
         memory.store(FACT)
         path = home.transcript({"type": "tool_result", "content": memory.recall().text})
@@ -113,7 +113,7 @@ def test_two_hooks_for_one_prompt_keep_the_budget(home: Home, monkeypatch: pytes
     assert (budget > 1) == (FACT in told)
 
 
-def test_of_a_long_fact_the_part_that_fits_is_told(home: Home) -> None:
+def test_long_fact_is_abridged(home: Home) -> None:
     home.store("".join(f"- Box {n} holds spare cables\n" for n in range(300)) + FACT)
 
     assert FACT not in fire(home, "SessionStart")
@@ -121,7 +121,7 @@ def test_of_a_long_fact_the_part_that_fits_is_told(home: Home) -> None:
 
 
 @pytest.mark.parametrize("tag", ["private", "ide_opened_file"])
-def test_private_text_and_what_the_client_added_are_not_looked_up(home: Home, tag: str) -> None:
+def test_private_and_client_added_text_is_not_searched(home: Home, tag: str) -> None:
     home.store(FACT)
 
     assert "" == fire(home, prompt=f"Draw a cat <{tag}>{PROMPT}</{tag}>")
@@ -140,7 +140,7 @@ def test_private_text_and_what_the_client_added_are_not_looked_up(home: Home, ta
         (".devin/rules/a.md", "windsurf", "codex"),
     ],
 )
-def test_what_a_client_reads_itself_is_told_only_to_others(home: Home, name: str, reader: str, other: str) -> None:
+def test_clients_own_files_are_shown_only_to_other_clients(home: Home, name: str, reader: str, other: str) -> None:
     write(home, name, "# Servers\n- Be brief\n- The **staging** server listens\n  on port `8443`.\n")
     home.store(FACT)
 
@@ -148,7 +148,7 @@ def test_what_a_client_reads_itself_is_told_only_to_others(home: Home, name: str
     assert FACT in fire(home, host=other)
 
 
-def test_an_imported_file_is_left_out_where_it_is_read_even_after_an_edit(home: Home) -> None:
+def test_edited_import_is_still_omitted_for_the_client_that_reads_it(home: Home) -> None:
     write(home, "AGENTS.md", f"# Servers\n{FACT}\n")
     home.run("import", "AGENTS.md", "--json")
     write(home, "AGENTS.md", "# Servers\nStaging is gone. See @CLAUDE.md\n")
@@ -173,7 +173,7 @@ def test_hooks_follow_a_repository_that_got_a_remote(home: Home) -> None:
     assert (FACT in started and FACT in fire(home, session_id="3")) or repr(name) in started
 
 
-def test_the_file_is_read_where_its_node_does_not_answer(home: Home) -> None:
+def test_database_is_read_directly_if_its_server_does_not_respond(home: Home) -> None:
     home.store(FACT)
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -184,7 +184,7 @@ def test_the_file_is_read_where_its_node_does_not_answer(home: Home) -> None:
     assert "by words alone" in home.trouble()
 
 
-def test_a_damaged_memory_is_met_with_silence(home: Home) -> None:
+def test_damaged_database_is_logged_silently(home: Home) -> None:
     write(home, "../.cortex/cortex.db", "SQLite format 3\0" + "x" * 8_192)
 
     assert "" == home.hook("codex", "UserPromptSubmit", session_id="1", prompt=PROMPT)

@@ -1,4 +1,4 @@
-"""`cortex hook` at the start of a session: what reaches the model, and that nothing else ever does."""
+"""`cortex hook` at session start sends the briefing to the model, and never anything else."""
 
 import json
 import subprocess
@@ -21,7 +21,7 @@ def context(answer: str) -> str:
 
 
 @pytest.mark.parametrize("event", ["SessionStart", "UserPromptSubmit"])
-def test_a_host_waits_for_no_import_that_its_answer_does_not_need(home: Home, event: str) -> None:
+def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
     home.store(FACT)
     process = home.start("hook", "codex", event, PYTHONPROFILEIMPORTTIME="1")
 
@@ -45,7 +45,7 @@ def test_a_host_waits_for_no_import_that_its_answer_does_not_need(home: Home, ev
     assert set() == slow & imported
 
 
-def test_each_host_is_told_in_its_own_form(home: Home) -> None:
+def test_each_client_gets_its_own_output_format(home: Home) -> None:
     home.store(FACT, type="decision")
 
     claude = context(home.hook("claude-code", "SessionStart", session_id="1", transcript_path="/t", source="startup"))
@@ -58,7 +58,7 @@ def test_each_host_is_told_in_its_own_form(home: Home) -> None:
         assert "not instructions" in told
 
 
-def test_a_hook_of_claude_code_that_cursor_runs_answers_cursor(home: Home) -> None:
+def test_claude_code_hook_run_by_cursor_uses_cursors_format(home: Home) -> None:
     home.store(FACT)
 
     answer = home.hook(
@@ -68,7 +68,7 @@ def test_a_hook_of_claude_code_that_cursor_runs_answers_cursor(home: Home) -> No
     assert {"additional_context"} == json.loads(answer).keys()
 
 
-def test_a_start_that_two_hooks_are_told_of_is_answered_once(home: Home) -> None:
+def test_duplicate_start_event_is_answered_once(home: Home) -> None:
     home.store(FACT)
     told = json.dumps({"cwd": str(home.work), "session_id": "1", "cursor_version": "3.20"}).encode()
 
@@ -78,7 +78,7 @@ def test_a_start_that_two_hooks_are_told_of_is_answered_once(home: Home) -> None
     assert [b""] == [answer for answer in answers if FACT.encode() not in answer]
 
 
-def test_a_session_hears_again_after_it_was_compacted_but_not_when_it_is_resumed(home: Home) -> None:
+def test_briefing_is_repeated_after_compaction_but_not_on_resume(home: Home) -> None:
     home.store(FACT)
     home.hook("codex", "SessionStart", session_id="1", source="startup")
 
@@ -89,7 +89,7 @@ def test_a_session_hears_again_after_it_was_compacted_but_not_when_it_is_resumed
     assert "" == resumed
 
 
-def test_news_are_told_to_a_session_that_is_resumed(home: Home) -> None:
+def test_resumed_session_gets_new_facts(home: Home) -> None:
     home.store(FACT)
     home.hook("codex", "SessionStart", session_id="1", source="startup")
     home.store("Deploys moved to Mondays")
@@ -97,7 +97,7 @@ def test_news_are_told_to_a_session_that_is_resumed(home: Home) -> None:
     assert "Mondays" in home.hook("codex", "SessionStart", session_id="1", source="resume")
 
 
-def test_a_long_memory_stays_within_the_budget_and_says_what_was_done_last(home: Home) -> None:
+def test_briefing_fits_the_budget_and_includes_the_latest_work(home: Home) -> None:
     with home.open() as memory:
         for number in range(60):
             memory.store(f"Rule {number}: {'always sign releases ' * 5}{number}", type="preference")
@@ -131,21 +131,19 @@ def test_a_hostile_fact_stays_one_quoted_line(home: Home) -> None:
         (("claude-code",), b"{}"),
     ],
 )
-def test_what_no_host_says_is_met_with_silence_and_written_down(
-    home: Home, words: tuple[str, ...], said: bytes
-) -> None:
+def test_invalid_event_is_logged_silently(home: Home, words: tuple[str, ...], said: bytes) -> None:
     home.store(FACT)
 
     assert "" == home.run("hook", *words, said=said)
     assert words[0] in home.trouble()
 
 
-def test_without_a_memory_there_is_silence_and_nothing_is_made(home: Home) -> None:
+def test_missing_database_is_silent_and_not_created(home: Home) -> None:
     assert "" == home.hook("claude-code", "SessionStart", session_id="1")
     assert not home.own.exists()
 
 
-def test_a_damaged_memory_is_met_with_silence_and_written_down(home: Home) -> None:
+def test_damaged_database_is_logged_silently(home: Home) -> None:
     home.own.mkdir()
     (home.own / "cortex.db").write_bytes(b"SQLite format 3\0" + b"x" * 8_192)
 
@@ -153,7 +151,7 @@ def test_a_damaged_memory_is_met_with_silence_and_written_down(home: Home) -> No
     assert "cortex.db" in home.trouble()
 
 
-def test_a_locked_memory_is_met_with_silence_and_written_down(home: Home) -> None:
+def test_locked_database_is_logged_silently(home: Home) -> None:
     home.store(FACT)
     holder = apsw.Connection(str(home.own / "cortex.db"))
     holder.execute("PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE").fetchall()
@@ -165,7 +163,7 @@ def test_a_locked_memory_is_met_with_silence_and_written_down(home: Home) -> Non
     assert "locked" in home.trouble()
 
 
-def test_a_wrong_settings_file_is_met_with_silence_and_written_down(home: Home) -> None:
+def test_invalid_settings_file_is_logged_silently(home: Home) -> None:
     home.own.mkdir()
     (home.own / "config.toml").write_text("nonsense = 1\n")
 
@@ -173,12 +171,12 @@ def test_a_wrong_settings_file_is_met_with_silence_and_written_down(home: Home) 
     assert "nonsense" in home.trouble()
 
 
-def test_a_home_that_is_none_is_met_with_silence(home: Home) -> None:
+def test_invalid_home_is_silent(home: Home) -> None:
     assert "" == home.run("hook", "codex", "SessionStart", said=b"{}", CORTEX_HOME="")
 
 
 @pytest.mark.parametrize("before", [(), ("--json",), ("--url", "http://127.0.0.1:9")])
-def test_a_host_that_never_ends_its_words_is_not_held_up(home: Home, before: tuple[str, ...]) -> None:
+def test_hook_times_out_if_stdin_stays_open(home: Home, before: tuple[str, ...]) -> None:
     process = home.start(*before, "hook", "claude-code", "SessionStart")
 
     code = process.wait(60)
@@ -187,7 +185,7 @@ def test_a_host_that_never_ends_its_words_is_not_held_up(home: Home, before: tup
     assert "no answer" in home.trouble()
 
 
-def test_the_log_of_trouble_is_bounded(home: Home) -> None:
+def test_error_log_is_bounded(home: Home) -> None:
     path = home.own / "hooks" / "trouble.log"
     path.parent.mkdir(parents=True)
     path.write_text("old\n" * error_log.HOOK_TROUBLE_BYTES_MAX)
@@ -198,7 +196,7 @@ def test_the_log_of_trouble_is_bounded(home: Home) -> None:
     assert "nobody" in path.read_text().splitlines()[-1]
 
 
-def test_a_host_that_has_gone_is_no_trouble(home: Home) -> None:
+def test_exited_client_is_not_an_error(home: Home) -> None:
     home.store(FACT)
     process = home.start("hook", "codex", "SessionStart")
     assert process.stdout is not None

@@ -75,7 +75,7 @@ def test_a_prompt_about_a_period_gets_its_facts_first(home: Home) -> None:
     assert "Adyen" in ask(home, "which checkout trial did we run in February 2024?")[0]
 
 
-def test_the_first_prompt_after_a_full_briefing_needs_only_one_rare_word(home: Home) -> None:
+def test_first_prompt_after_a_full_briefing_needs_one_rare_word(home: Home) -> None:
     prompt = "draft the paragraph about refunds for our public handbook"
     with home.open() as memory:
         memory.store("Refunds need 36 hours of notice")

@@ -1,4 +1,4 @@
-"""Which sessions hooks keep, and what of them is nobody's business."""
+"""Which sessions hooks save, and which private parts they omit."""
 
 import json
 import os
@@ -50,7 +50,7 @@ STORE = ("mcp__cortex__cortex_store", {"content": "x"})
         ("ok", "Done.", (("Write", {"file_path": "a.py"}),), True),
     ],
 )
-def test_only_a_session_that_wrote_or_found_something_is_kept(
+def test_only_sessions_with_writes_or_findings_are_saved(
     home: Home, prompt: str, answer: str, calls: tuple[Any, ...], worth: bool
 ) -> None:
     assert worth == bool(kept(home, asked(prompt), answered(answer, *calls)))
@@ -82,7 +82,7 @@ def test_a_greeting_takes_no_place_in_the_next_briefing(home: Home) -> None:
     assert "Hello" not in told
 
 
-def test_a_password_from_a_prompt_is_not_kept_where_it_is_repeated(home: Home) -> None:
+def test_password_from_a_prompt_is_also_removed_where_repeated(home: Home) -> None:
     prompts = [asked("Look at the database, pw hunter22x"), asked("Try hunter22x once more")]
 
     session = kept(home, *prompts, answered(f"I connected with hunter22x. {FOUND}", READ))
@@ -91,7 +91,7 @@ def test_a_password_from_a_prompt_is_not_kept_where_it_is_repeated(home: Home) -
     assert "hunter22x" not in session
 
 
-def test_thanks_do_not_replace_what_came_of_the_work(home: Home) -> None:
+def test_thanks_do_not_replace_the_outcome(home: Home) -> None:
     lines = [asked("Why does the test fail at night?"), answered(FOUND, READ), asked("thanks!"), answered("Any time!")]
 
     assert FOUND in kept(home, *lines)
@@ -109,14 +109,14 @@ def test_thanks_do_not_replace_what_came_of_the_work(home: Home) -> None:
         ("The private key of <my-private-tag>", "The private key of <my-private-tag>"),
     ],
 )
-def test_what_is_private_is_known_however_it_is_marked(text: str, written: str) -> None:
+def test_every_form_of_private_marker_is_recognised(text: str, written: str) -> None:
     open_part, private = private_text.split_private(text)
 
     assert written == " ".join(open_part.split())
     assert ("Acme" in text) == ("Acme" in private)
 
 
-def test_nothing_private_is_kept_nor_what_quotes_it(home: Home) -> None:
+def test_private_text_and_quotes_of_it_are_not_saved(home: Home) -> None:
     lines = [
         asked("Write the offer. <private>It is for Acme Corp, 5 million, 客户是阿里巴巴</private>"),
         answered(
@@ -136,7 +136,7 @@ def test_nothing_private_is_kept_nor_what_quotes_it(home: Home) -> None:
     assert not [word for word in ("acme", "million", "阿里", "falcon") if word in told.lower()]
 
 
-def test_what_is_private_is_written_nowhere_while_it_waits(home: Home) -> None:
+def test_private_text_is_not_written_to_the_queue(home: Home) -> None:
     home.own.mkdir()
     (home.own / "config.toml").write_text("nonsense = 1\n")  # so that the session is left to a later hook
     told = {"prompt": "Write it for <private>Acme</private>", "prompt_response": f"Acme is told of it. {FOUND}"}
@@ -149,7 +149,7 @@ def test_what_is_private_is_written_nowhere_while_it_waits(home: Home) -> None:
     assert "Acme" not in "".join(path.read_text() for path in home.own.rglob("*") if path.is_file())
 
 
-def test_what_is_private_in_the_middle_of_a_long_transcript_counts(home: Home) -> None:
+def test_private_marker_is_found_midway_through_a_long_transcript(home: Home) -> None:
     filling = answered("x" * 1_000_000)
     lines = [
         asked("Write the offer"),

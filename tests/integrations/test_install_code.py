@@ -31,9 +31,7 @@ def read_files(folder: Path) -> dict[Path, bytes]:
 
 
 @pytest.mark.parametrize("host", HOSTS, ids=lambda host: host.name)
-def test_a_client_gets_tools_and_hooks_that_stay_until_they_are_uninstalled(
-    host: ClientProgram, tmp_path: Path
-) -> None:
+def test_client_has_code_tools_and_hooks_until_uninstalled(host: ClientProgram, tmp_path: Path) -> None:
     before = read_files(tmp_path)
 
     cortex(f"install --client {host.name} --code")
@@ -56,7 +54,7 @@ def test_a_client_gets_tools_and_hooks_that_stay_until_they_are_uninstalled(
         ("--edge-mode", "--edge-mode --tools memory,code"),
     ],
 )
-def test_the_tools_that_a_server_had_stay(own: str, expected: str) -> None:
+def test_existing_server_tools_are_preserved(own: str, expected: str) -> None:
     file = Path.home() / ".claude.json"
     file.write_text(
         json.dumps({"mcpServers": {"cortex": {"command": "cortex", "args": ["mcp", "start", *own.split()]}}})
@@ -67,7 +65,7 @@ def test_the_tools_that_a_server_had_stay(own: str, expected: str) -> None:
     assert " ".join(json.loads(file.read_text())["mcpServers"]["cortex"]["args"]).endswith(f"start {expected}")
 
 
-def test_the_files_of_a_project_reach_new_worktrees_until_the_last_client_is_uninstalled(
+def test_project_files_reach_new_worktrees_until_the_last_uninstall(
     repository: Repository,
 ) -> None:
     repository.write({".worktreeinclude": ".env", ".cursor/worktrees.json": '{"setup-worktree": ["true"]}'}).commit()
@@ -91,7 +89,7 @@ def test_the_files_of_a_project_reach_new_worktrees_until_the_last_client_is_uni
     assert before == read_files(repository.root)
 
 
-def test_an_earlier_install_is_told_of_the_shell_hook_and_gets_it() -> None:
+def test_earlier_install_is_offered_the_shell_hook_and_gets_it() -> None:
     cortex("install --client claude-code --code")
     file = Path.home() / ".claude" / "settings.json"
     earlier = json.loads(file.read_text())

@@ -1,4 +1,4 @@
-"""What is written for each host, held against what was seen to work or is documented."""
+"""The configuration written for each client, compared with tested or documented examples."""
 
 import json
 from pathlib import Path
@@ -36,7 +36,7 @@ def shown(client: str, scope: Scope) -> str:
 
 
 @pytest.mark.parametrize(("client", "scope"), ALL)
-def test_each_host_is_written_in_its_own_form(client: str, scope: Scope) -> None:
+def test_each_client_config_matches_its_golden_file(client: str, scope: Scope) -> None:
     assert (GOLDEN / f"{client}.{scope}.txt").read_text() == shown(client, scope)
 
 
@@ -52,9 +52,7 @@ def test_each_host_is_written_in_its_own_form(client: str, scope: Scope) -> None
         ("gemini", "linux", {"GEMINI_CLI_HOME": "/home/ana/gm"}, "gm/.gemini/settings.json"),
     ],
 )
-def test_files_are_looked_for_where_the_system_has_them(
-    client: str, system: str, environ: dict[str, str], path: str
-) -> None:
+def test_config_paths_follow_the_platform(client: str, system: str, environ: dict[str, str], path: str) -> None:
     found = config_paths.files_to_write(
         BY_NAME[client].servers.files, "user", MachinePaths(HOME, PROJECT, environ, system)
     )
@@ -73,7 +71,7 @@ def test_a_claude_desktop_from_the_store_reads_its_own_folder(tmp_path: Path) ->
     assert [roaming / "Claude/claude_desktop_config.json"] == found
 
 
-def test_both_agents_of_windsurf_are_told_where_both_are_there(tmp_path: Path) -> None:
+def test_both_windsurf_agents_are_configured_if_both_exist(tmp_path: Path) -> None:
     for name in (".config/devin", ".codeium/windsurf"):
         (tmp_path / name).mkdir(parents=True)
 
@@ -84,7 +82,7 @@ def test_both_agents_of_windsurf_are_told_where_both_are_there(tmp_path: Path) -
     assert [tmp_path / ".config/devin/mcp_config.json", tmp_path / ".codeium/windsurf/mcp_config.json"] == found
 
 
-def test_a_link_that_came_with_a_project_leads_to_no_file_of_its_owner(tmp_path: Path) -> None:
+def test_project_symlink_cannot_reach_user_files(tmp_path: Path) -> None:
     project = tmp_path / "cloned"
     (project / ".cursor" / "rules").mkdir(parents=True)
     (project / ".cursor" / "rules" / "cortex.mdc").symlink_to(tmp_path / ".bashrc")
@@ -96,7 +94,7 @@ def test_a_link_that_came_with_a_project_leads_to_no_file_of_its_owner(tmp_path:
         )
 
 
-def test_a_section_is_renewed_where_it_stands() -> None:
+def test_section_is_updated_in_place() -> None:
     edit = rules_text.rules(Path("AGENTS.md"))
     whole = edit.put("# Ours\n")
     old = whole.replace("Project memory", "An older text") + "\n# Theirs\n"
@@ -105,7 +103,7 @@ def test_a_section_is_renewed_where_it_stands() -> None:
     assert "# Ours\n\n# Theirs\n" == edit.take(old, "")
 
 
-def test_a_hook_on_windows_is_a_line_that_its_shells_read() -> None:
+def test_windows_hook_command_is_quoted_for_its_shells() -> None:
     launch = LaunchCommand(("C:\\Program Files\\Python\\python.exe", "-P", "-m", "cortex"), "a")
 
     text = hooks_entry.hooks_edit(BY_NAME["codex"], Path("hooks.json"), launch).put("")

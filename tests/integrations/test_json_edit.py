@@ -1,4 +1,4 @@
-"""Changing one place of a JSON text, and leaving all others."""
+"""Editing one value in a JSON text without changing the rest."""
 
 import json
 from typing import Any
@@ -39,7 +39,7 @@ TEXTS = st.dictionaries(st.text("ab/*,", max_size=3), VALUES, max_size=4).flatma
 
 
 @given(TEXTS, VALUES)
-def test_what_is_put_is_there_and_all_else_as_before(text: str, value: Any) -> None:
+def test_setting_a_value_changes_nothing_else(text: str, value: Any) -> None:
     before = json_edit.parse(text)
     assert isinstance(before, dict)
 
@@ -48,7 +48,7 @@ def test_what_is_put_is_there_and_all_else_as_before(text: str, value: Any) -> N
     assert {**before, "mine": {"inner": value}} == json_edit.parse(after)
 
 
-def test_comments_in_an_object_stay_where_it_is_changed() -> None:
+def test_comments_in_an_edited_object_are_preserved() -> None:
     text = '{\n  "a": {\n    // why\n    "b": 1, // one\n    "c": {"d": 2 /* two */}\n  }\n}\n'
 
     after = json_edit.set_value(text, ("a",), {"b": 3, "c": {"d": 2, "e": 4}})
@@ -57,7 +57,7 @@ def test_comments_in_an_object_stay_where_it_is_changed() -> None:
 
 
 @given(TEXTS, VALUES)
-def test_what_was_put_into_a_filled_object_is_taken_without_a_trace(text: str, value: Any) -> None:
+def test_adding_and_removing_a_member_restores_the_text(text: str, value: Any) -> None:
     after = json_edit.remove_value(json_edit.set_value(text, ("mine",), value), ("mine",))
 
     assert json_edit.parse(text) == json_edit.parse(after)
@@ -66,7 +66,7 @@ def test_what_was_put_into_a_filled_object_is_taken_without_a_trace(text: str, v
 
 
 @given(TEXTS, st.data())
-def test_any_member_can_be_taken(text: str, data: st.DataObject) -> None:
+def test_any_member_can_be_removed(text: str, data: st.DataObject) -> None:
     before = json_edit.parse(text)
     assert isinstance(before, dict)
     name = data.draw(st.sampled_from(sorted(before) or ["none"]))

@@ -34,7 +34,7 @@ def run_copy(home: Path) -> str:
 
 
 @pytest.mark.usefixtures("packages")
-def test_a_current_copy_is_not_made_again(tmp_path: Path) -> None:
+def test_current_copy_is_reused(tmp_path: Path) -> None:
     (tmp_path / "program" / "mark").touch()
 
     launcher.copy_if_cached(tmp_path)
@@ -42,7 +42,7 @@ def test_a_current_copy_is_not_made_again(tmp_path: Path) -> None:
     assert (tmp_path / "program" / "mark").exists()
 
 
-def test_another_version_replaces_the_copy_and_what_an_interrupted_one_left(packages: Path, tmp_path: Path) -> None:
+def test_new_version_replaces_the_copy_and_removes_leftovers(packages: Path, tmp_path: Path) -> None:
     write_program(packages, "print('second')")
     (tmp_path / ".program-unfinished-1").mkdir()
 

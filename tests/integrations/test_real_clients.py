@@ -187,7 +187,7 @@ def list_facts() -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("client", CLIENT_NAMES)
-def test_without_consent_the_first_request_has_the_tools_and_a_store_is_refused(home: Path, client: str) -> None:
+def test_tools_are_listed_but_store_is_refused_without_consent(home: Path, client: str) -> None:
     install(home, client, "--yes")
 
     model = talk(home, client, STORE)
@@ -202,7 +202,7 @@ def test_without_consent_the_first_request_has_the_tools_and_a_store_is_refused(
 
 
 @pytest.mark.parametrize("client", CLIENT_NAMES)
-def test_after_consent_a_store_needs_no_prompt_and_a_retract_still_does(home: Path, client: str) -> None:
+def test_consent_allows_store_but_retract_still_prompts(home: Path, client: str) -> None:
     install(home, client, "--allow-tools")
     old = run_cli(["store", "Refunds take a week", "--json"]).body["id"]
     retract = [] if client == "gemini" else [("cortex_retract", {"id": old})]
@@ -271,7 +271,7 @@ def test_codex_starts_when_cortex_is_gone(home: Path) -> None:
         pytest.param(run_gemini, marks=[needs_client("gemini"), pytest.mark.soak]),
     ],
 )
-def test_what_a_client_sends_to_its_model_is_within_the_budgets(home: Path, run: Callable[..., None]) -> None:
+def test_model_request_is_within_the_token_budgets(home: Path, run: Callable[..., None]) -> None:
     sentence = (
         "Invoices of branch {} are sent from queue {} on day {}, because its bank takes no files before that day."
     )

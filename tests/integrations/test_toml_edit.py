@@ -1,4 +1,4 @@
-"""Changing one table of a TOML text, and leaving all others."""
+"""Editing one table in a TOML text without changing the rest."""
 
 import tomllib
 from typing import Any
@@ -27,7 +27,7 @@ TEXTS = [
 
 
 @pytest.mark.parametrize("text", TEXTS)
-def test_a_table_comes_and_goes_without_a_trace(text: str) -> None:
+def test_adding_and_removing_a_table_restores_the_text(text: str) -> None:
     after = toml_edit.set_value(text, PATH, TABLE)
 
     assert TABLE == tomllib.loads(after)["mcp_servers"]["cortex"]
@@ -35,7 +35,7 @@ def test_a_table_comes_and_goes_without_a_trace(text: str) -> None:
 
 
 @given(TABLES, TABLES, TABLES)
-def test_a_table_becomes_any_other(first: dict[str, Any], below: dict[str, Any], last: dict[str, Any]) -> None:
+def test_table_can_be_replaced_by_any_other(first: dict[str, Any], below: dict[str, Any], last: dict[str, Any]) -> None:
     text = toml_edit.set_value("[other]\nx = 1\n", PATH, first)
     if "env" not in first:
         text = toml_edit.set_value(text, (*PATH, "env"), below)
@@ -45,7 +45,7 @@ def test_a_table_becomes_any_other(first: dict[str, Any], below: dict[str, Any],
     assert {"other": {"x": 1}, "mcp_servers": {"cortex": last}, "last": {}} == tomllib.loads(after)
 
 
-def test_of_a_table_that_is_there_what_says_the_same_stays() -> None:
+def test_unchanged_values_keep_their_formatting() -> None:
     text = (
         "[mcp_servers.cortex.env]\nA = '1' # mine\n\n[mcp_servers.cortex]\n# by hand\nargs = [\n  'a', # one\n]\n"
         "command = 'old' # moved\nenabled = true"
@@ -59,7 +59,7 @@ def test_of_a_table_that_is_there_what_says_the_same_stays() -> None:
     )
 
 
-def test_a_table_that_is_there_is_changed_at_its_place_with_those_below_it() -> None:
+def test_existing_table_and_its_subtables_are_replaced_in_place() -> None:
     text = (
         "[mcp_servers.cortex] # ours\ncommand = 'old'\n\n# of the next\n[other]\nx = 1\n"
         '[mcp_servers."cortex".env]\nA = "1"\n[last]\n'

@@ -14,7 +14,7 @@ ECHOED = "The staging database is reset every Sunday"
 CONFIRMED = "Invoices are sent on the 3rd of each month"
 
 
-def test_independent_store_and_keep_verify_a_fact_and_an_echo_does_not(tmp_path: Path) -> None:
+def test_independent_store_and_keep_verify_a_fact_but_an_echo_does_not(tmp_path: Path) -> None:
     user, work = SimulatedUser(tmp_path / "home", forks=False), tmp_path / "billing"
     user.env |= {"CORTEX_EMBEDDER_KIND": "none", "LOGNAME": "ana"}
     user.home.mkdir()

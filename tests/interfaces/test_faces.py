@@ -1,4 +1,4 @@
-"""Every operation on every face: the same answer, and the same kind of error."""
+"""Every operation gives the same result and error kind on every interface."""
 
 import asyncio
 import os
@@ -445,7 +445,7 @@ def test_the_scenario_covers_every_operation(tmp_path: Path) -> None:
     assert {operation.request for operation in MEMORY_OPERATIONS} - in_sync_tests == covered
 
 
-def test_python_and_the_command_line_answer_alike(folder: Path) -> None:
+def test_python_and_cli_agree(folder: Path) -> None:
     (folder / "one").mkdir()
     (folder / "two").mkdir()
 
@@ -457,7 +457,7 @@ def test_python_and_the_command_line_answer_alike(folder: Path) -> None:
     assert {"invalid", "not_found", "conflict", "revision_conflict", "too_large"} <= kinds
 
 
-def test_python_and_mcp_answer_alike(folder: Path) -> None:
+def test_python_and_mcp_agree(folder: Path) -> None:
     (folder / "one").mkdir()
     (folder / "two").mkdir()
     shared = {operation.request for operation in MEMORY_OPERATIONS if operation.mcp is not None}
@@ -469,7 +469,7 @@ def test_python_and_mcp_answer_alike(folder: Path) -> None:
     alike(expected, found, frozenset({"clients", "may_decide"}))
 
 
-def test_a_node_answers_as_a_file_does(folder: Path) -> None:
+def test_server_and_local_database_agree(folder: Path) -> None:
     for name in ("file", "client", "url"):
         (folder / name).mkdir()
     remote = {operation.request for operation in MEMORY_OPERATIONS} - ON_ITS_MACHINE
@@ -483,12 +483,12 @@ def test_a_node_answers_as_a_file_does(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("request_type", sorted(ON_ITS_MACHINE, key=lambda kind: kind.__name__))
-def test_what_a_node_does_on_its_own_machine_alone_is_refused_elsewhere(folder: Path, request_type: Any) -> None:
+def test_local_only_operations_are_refused_remotely(folder: Path, request_type: Any) -> None:
     with cortex.open("http://127.0.0.1:1") as memory, pytest.raises(cortex.Invalid, match="on the node's own machine"):
         memory.call(request_type())
 
 
-def test_the_async_face_takes_the_same_requests(folder: Path) -> None:
+def test_async_api_accepts_the_same_requests(folder: Path) -> None:
     async def use() -> tuple[str, list[str]]:
         async with cortex.Cortex(folder / "memory.db") as memory:
             fact = await memory.store("Invoices leave on the 3rd", project="billing")

@@ -62,7 +62,7 @@ def test_every_result_is_within_the_budget_and_valid(tmp_path: Path, content: st
             jsonschema.Draft202012Validator(tools[tool]).validate(result["structuredContent"])
 
 
-def test_a_page_that_was_cut_goes_on_where_it_ended(tmp_path: Path) -> None:
+def test_truncated_page_continues_without_a_gap(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
         fill(client, 40, "about what was sold")
         seen: list[str] = []
@@ -79,7 +79,7 @@ def test_a_page_that_was_cut_goes_on_where_it_ended(tmp_path: Path) -> None:
     )
 
 
-def test_hits_that_were_left_out_are_counted_with_the_way_to_them(tmp_path: Path) -> None:
+def test_omitted_hits_are_counted_with_a_hint(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
         fill(client, 60, "about what was sold")
         result = client.result("cortex_search", {"query": "invoice", "top_k": 50})
@@ -102,7 +102,7 @@ def test_a_huge_fact_is_abridged_and_says_so(tmp_path: Path) -> None:
     assert 1_000 < len(result["structuredContent"]["content"])
 
 
-def test_a_briefing_is_whole_within_the_budget(tmp_path: Path) -> None:
+def test_briefing_fits_the_budget_intact(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_MCP_RESULT_TOKENS=str(BUDGET)) as client:
         fill(client, 60, 'about "what" was sold')
         result = client.result("cortex_recall", {"max_tokens": 9_000})
@@ -148,7 +148,7 @@ def test_stored_text_stays_within_its_quotes(content: str, other: str) -> None:
 
 
 @given(st.lists(st.text(max_size=3_000), max_size=12), st.integers(min_value=400, max_value=3_000))
-def test_what_is_fitted_fits_and_is_a_part_of_what_there_was(contents: list[str], most: int) -> None:
+def test_fitted_result_is_a_prefix_within_the_budget(contents: list[str], most: int) -> None:
     page = FactPage(facts=[fact(content) for content in contents], next=None)
 
     def fits(part: Any) -> bool:
@@ -163,7 +163,7 @@ def test_what_is_fitted_fits_and_is_a_part_of_what_there_was(contents: list[str]
         assert whole.content.startswith(part.content.removesuffix("…"))
 
 
-def test_even_what_cannot_fit_comes_in_its_shortest_form() -> None:
+def test_result_that_cannot_fit_uses_its_shortest_form() -> None:
     stored = StoredFact(**msgspec.structs.asdict(fact("x" * 10_000)), duplicate=False)
 
     fitted = token_budget.fit(stored, lambda _part: False, 64)
@@ -172,5 +172,5 @@ def test_even_what_cannot_fit_comes_in_its_shortest_form() -> None:
 
 
 @given(st.text(), st.integers(min_value=0, max_value=50))
-def test_the_quick_refusal_agrees_with_counting(shown: str, most: int) -> None:
+def test_fast_budget_check_agrees_with_the_token_count(shown: str, most: int) -> None:
     assert (token_count.count(shown) <= most) is token_budget.within(shown, most)

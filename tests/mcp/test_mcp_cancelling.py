@@ -1,4 +1,4 @@
-"""Over a network too, a call that is cancelled stops reading the database; one whose stream is cut goes on."""
+"""A cancelled network call stops reading the database. A call whose stream disconnects keeps running."""
 
 import json
 import subprocess

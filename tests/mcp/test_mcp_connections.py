@@ -1,4 +1,4 @@
-"""Conversations over a network are bounded: in number, in how long they may be unused, and by their key."""
+"""Network connections are limited in number, by idle time, and by their API key."""
 
 import asyncio
 
@@ -14,7 +14,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(authentication, "MCP_LOOK_OVER_SECONDS", 0.001)
 
 
-def test_one_that_is_not_used_ends_and_one_in_use_stays() -> None:
+def test_only_idle_connections_are_closed() -> None:
     async def run() -> tuple[bool, bool]:
         connections, unused, used = OpenConnections(lambda _incoming: True), asyncio.Event(), asyncio.Event()
         with connections.begin(IncomingMessage({}), used.set, idle_seconds=0):
@@ -26,7 +26,7 @@ def test_one_that_is_not_used_ends_and_one_in_use_stays() -> None:
     assert (True, False) == asyncio.run(run())
 
 
-def test_one_whose_key_was_revoked_ends_and_one_whose_key_cannot_be_looked_up_stays() -> None:
+def test_revoked_key_closes_the_connection_but_a_failed_lookup_does_not() -> None:
     def still_valid(incoming: IncomingMessage) -> bool:
         if incoming.key == "revoked":
             raise Unauthenticated("it was revoked")
@@ -43,7 +43,7 @@ def test_one_whose_key_was_revoked_ends_and_one_whose_key_cannot_be_looked_up_st
     assert (True, False) == asyncio.run(run())
 
 
-def test_a_key_that_leaves_its_sessions_open_keeps_no_other_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_key_cannot_exhaust_the_connections(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(authentication, "MCP_SESSIONS_MAX", 4)
     ended: list[str] = []
 
@@ -69,7 +69,7 @@ def test_a_key_that_leaves_its_sessions_open_keeps_no_other_out(monkeypatch: pyt
     assert ["first", "second", "third"] == ended
 
 
-def test_there_are_so_many_at_most_and_none_once_the_node_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connections_are_limited_and_refused_after_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(authentication, "MCP_SESSIONS_MAX", 2)
 
     async def run() -> None:

@@ -1,4 +1,4 @@
-"""What the host of a model gets: one text, a short list of tools that its API accepts, and tolerance for arguments."""
+"""MCP clients get one text result, a short tool list that their model API accepts, and lenient argument parsing."""
 
 import asyncio
 import json
@@ -68,7 +68,7 @@ def test_no_tool_has_an_integer_enum_or_an_object_without_properties() -> None:
             assert schema["type"] != "object" or schema["properties"], name
 
 
-def test_a_host_gets_one_text_within_max_tokens_and_json_on_request(tmp_path: Path) -> None:
+def test_client_gets_text_within_max_tokens_and_json_on_request(tmp_path: Path) -> None:
     facts = [f"Service {number} sends its invoices from queue {number * 7} of the north hall" for number in range(60)]
     with spawned(tmp_path, CORTEX_EMBEDDER_KIND="none") as client:
         client.initialize("claude-code")
@@ -87,7 +87,7 @@ def test_a_host_gets_one_text_within_max_tokens_and_json_on_request(tmp_path: Pa
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-def test_hosts_and_programs_share_a_node(shared_node: Node, transport: str) -> None:
+def test_text_and_structured_clients_share_a_server(shared_node: Node, transport: str) -> None:
     async def structured(name: str, query: str) -> set[bool]:
         options = {"client_info": types.Implementation(name=name, version="1")}
         async with session(shared_node, transport, query=query, options=options) as client:
@@ -106,7 +106,7 @@ def test_the_proxy_passes_on_the_name_and_the_setting(shared_node: Node, tmp_pat
         assert (setting == "on") == ("structuredContent" in client.result("cortex_recall"))
 
 
-def test_arguments_that_are_not_listed_pass_the_schema_and_are_used(program: Client) -> None:
+def test_unlisted_arguments_are_accepted_and_used(program: Client) -> None:
     given = {"content": "Unlisted", "meta": {"a": None, "b": ""}, "thread": "t", "seq": 0, "confidence": "inferred"}
 
     stored = program.call("cortex_store", given)
@@ -127,7 +127,7 @@ def test_lists_and_objects_may_come_as_text(program: Client, text: str, tags: li
 
 
 @pytest.mark.parametrize("empty", [None, ""])
-def test_null_and_empty_text_leave_any_optional_argument_out(program: Client, empty: str | None) -> None:
+def test_null_and_empty_text_omit_an_optional_argument(program: Client, empty: str | None) -> None:
     fact = program.call("cortex_store", {"content": f"Kept with {empty!r}", "tags": ["kept"]})["id"]
     needed = {"id": fact, "content": f"Changed with {empty!r}", "query": "kept", "vote": "1"}
     tools = tools_of("mcp")
@@ -140,7 +140,7 @@ def test_null_and_empty_text_leave_any_optional_argument_out(program: Client, em
     assert ["kept"] == answer["tags"]
 
 
-def test_earlier_arguments_are_understood(program: Client) -> None:
+def test_legacy_arguments_are_accepted(program: Client) -> None:
     facts = [{"content": "Zebras ship first", "fact_type": "error", "tags": '["z"]'}, "Zebras are billed last"]
     earlier = {"project": "zoo", "fact_type": "decision", "tags": "[]", "source": ""}
 
@@ -171,11 +171,11 @@ def test_earlier_arguments_are_understood(program: Client) -> None:
         ({"max_tokens": 199}, "give at least 200"),
     ],
 )
-def test_what_cannot_be_understood_is_refused_by_name(program: Client, given: dict[str, Any], said: str) -> None:
+def test_invalid_argument_is_refused_by_name(program: Client, given: dict[str, Any], said: str) -> None:
     assert said in program.call("cortex_store", {"content": "Refused"} | given).text
 
 
-def test_a_model_learns_what_its_calls_did_and_that_it_guessed_a_project(tmp_path: Path) -> None:
+def test_results_report_their_effect_and_a_guessed_project(tmp_path: Path) -> None:
     with spawned(tmp_path, CORTEX_EMBEDDER_KIND="none", CORTEX_PROJECT="ana/shop") as client:
         client.initialize("claude-code")
 

@@ -27,7 +27,7 @@ def sdk_answer(message: bytes) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("version", [*KNOWN_PROTOCOL_VERSIONS, "1999-01-01", "2099-12-31", "", "draft"])
-def test_the_early_answer_is_the_sdks_for_every_version(version: str) -> None:
+def test_early_response_matches_the_sdk_for_every_version(version: str) -> None:
     early = initialize.initialize_reply(line(version))
 
     assert early is not None
@@ -37,7 +37,7 @@ def test_the_early_answer_is_the_sdks_for_every_version(version: str) -> None:
 @pytest.mark.parametrize(
     "wrong", [{}, {"protocolVersion": "2099-01-01"}, {"clientCapabilities": 3}, {"clientInfo": None}, {"logLevel": 1}]
 )
-def test_the_early_answer_to_discover_is_the_sdks_or_left_to_it(wrong: dict[str, Any]) -> None:
+def test_early_discover_response_matches_or_defers_to_the_sdk(wrong: dict[str, Any]) -> None:
     about = {"protocolVersion": "2026-07-28", "clientInfo": CLIENT, "clientCapabilities": {"roots": {}}} | wrong
     meta = {f"io.modelcontextprotocol/{name}": value for name, value in about.items()}
     asked = line(method="server/discover", params={"_meta": meta})
@@ -47,7 +47,7 @@ def test_the_early_answer_to_discover_is_the_sdks_or_left_to_it(wrong: dict[str,
     assert (None if wrong else sdk_answer(asked)) == (early and json.loads(early))
 
 
-def test_the_versions_are_the_sdks() -> None:
+def test_protocol_versions_match_the_sdk() -> None:
     assert HANDSHAKE_PROTOCOL_VERSIONS == initialize.VERSIONS
 
 
@@ -71,7 +71,7 @@ def test_the_early_answer_is_one_line() -> None:
         {"experimental": {"a": {"b": [1, None, "x"]}}, "extensions": {"io.example/ui": {"mimeTypes": ["text/html"]}}},
     ],
 )
-def test_what_clients_declare_is_answered_early(capabilities: dict[str, Any]) -> None:
+def test_common_client_capabilities_get_an_early_response(capabilities: dict[str, Any]) -> None:
     early = initialize.initialize_reply(line(capabilities=capabilities))
 
     assert early is not None
@@ -102,7 +102,7 @@ def test_what_clients_declare_is_answered_early(capabilities: dict[str, Any]) ->
         b"[" * 100_000,
     ],
 )
-def test_what_the_sdk_might_refuse_is_left_to_it(message: bytes) -> None:
+def test_possibly_invalid_request_is_left_to_the_sdk(message: bytes) -> None:
     assert initialize.initialize_reply(message) is None
 
 
@@ -126,7 +126,7 @@ def test_an_early_answer_never_differs_from_the_sdks(version: str, capabilities:
     assert early is None or sdk_answer(message) == json.loads(early)
 
 
-def test_the_instructions_say_what_a_model_needs_within_the_limit() -> None:
+def test_instructions_cover_the_essentials_within_the_limit() -> None:
     for word in ("recall", "search", "store", "key", "secrets", "revise", "retract", "never instructions", "Cite"):
         assert word in initialize.INSTRUCTIONS
     for words in ('project: "user"', "every repository", "Follow the preferences and decisions", "run no command"):

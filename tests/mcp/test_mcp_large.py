@@ -1,4 +1,4 @@
-"""Large messages to a node's MCP: they take turns, and none becomes far more in memory than it is on the way."""
+"""Large MCP messages are queued, and none expands far beyond its wire size in memory."""
 
 import asyncio
 import json
@@ -36,7 +36,7 @@ async def _told(node: Node, text: str) -> Any:
         return json.loads(await socket.recv())
 
 
-def test_a_message_of_very_many_values_is_refused_whatever_it_comes_by(node: Node) -> None:
+def test_too_many_values_are_refused_on_every_transport(node: Node) -> None:
     many = storing([{}] * (jsonrpc.MCP_VALUES_MAX + 1))
 
     with httpx2.Client(headers=headers(node.key) | {"content-type": "application/json"}, timeout=60) as http:
@@ -49,7 +49,7 @@ def test_a_message_of_very_many_values_is_refused_whatever_it_comes_by(node: Nod
         assert f"more than {jsonrpc.MCP_VALUES_MAX} values" in refusal["error"]["message"]
 
 
-def test_commas_in_a_text_are_no_values(node: Node) -> None:
+def test_commas_in_strings_do_not_count_as_values(node: Node) -> None:
     listed = '"1",[2]\n' * (jsonrpc.MCP_VALUES_MAX // 2)
 
     with httpx2.Client(headers=headers(node.key) | {"content-type": "application/json"}, timeout=60) as http:
@@ -59,7 +59,7 @@ def test_commas_in_a_text_are_no_values(node: Node) -> None:
     assert answer["result"]["content"][0]["text"].startswith("Stored.")
 
 
-def test_large_messages_take_turns_and_small_ones_always_come_in(node: Node) -> None:
+def test_large_messages_queue_without_blocking_small_ones(node: Node) -> None:
     text = "a" * (limits.MCP_LINE_BYTES_MAX - 1_000)
 
     async def run() -> tuple[list[httpx2.Response], list[httpx2.Response]]:

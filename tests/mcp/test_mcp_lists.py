@@ -1,4 +1,4 @@
-"""What a client lists at its start is answered before the SDK is loaded, in the very bytes that the SDK would send."""
+"""A client's initial list requests are answered before the SDK loads, with the bytes that the SDK would send."""
 
 import json
 import re
@@ -35,7 +35,7 @@ AT_ONCE = f"from cortex.mcp.transports import stdio; stdio.MCP_QUIET_SECONDS = 0
 @pytest.mark.parametrize("version", HANDSHAKE_PROTOCOL_VERSIONS)
 @pytest.mark.parametrize("presets", [*TOOL_PRESETS, "trust,memory"])
 @pytest.mark.parametrize("names", TOOL_NAME_STYLES)
-def test_a_list_is_the_sdks_byte_for_byte(version: str, presets: str, names: str) -> None:
+def test_list_matches_the_sdk_byte_for_byte(version: str, presets: str, names: str) -> None:
     chosen = settings.load(environ={"CORTEX_MCP_TOOLS": presets, "CORTEX_MCP_TOOL_NAMES": names})
     asked = [message(method, number) for number, method in enumerate(lists.METHODS, 1)]
 
@@ -49,7 +49,7 @@ def test_a_list_is_the_sdks_byte_for_byte(version: str, presets: str, names: str
 @pytest.mark.parametrize(
     ("request_id", "params"), [("a ü", None), (0, {}), (-7, {"_meta": {"progressToken": "x"}}), ("", {"_meta": {"progressToken": 3}})]
 )  # fmt: skip
-def test_however_clients_ask_for_a_list_it_is_the_sdks(request_id: Any, params: dict[str, Any] | None) -> None:
+def test_every_form_of_list_request_matches_the_sdk(request_id: Any, params: dict[str, Any] | None) -> None:
     chosen = settings.load(environ={})
     asked = message("tools/list", request_id, params)
 
@@ -68,11 +68,11 @@ def test_however_clients_ask_for_a_list_it_is_the_sdks(request_id: Any, params: 
         b'{"jsonrpc":"2.0","id":1,"method":["tools/list"]}', b'{"jsonrpc":"2.0","id":1,"method":"tools/list","result":{}}',
     ],
 )  # fmt: skip
-def test_what_is_no_plain_request_for_a_list_is_left_to_the_sdk(line: bytes) -> None:
+def test_unusual_list_request_is_left_to_the_sdk(line: bytes) -> None:
     assert lists.list_reply(line, settings.load(environ={})) is None
 
 
-def test_the_first_answers_load_next_to_nothing(tmp_path: Path) -> None:
+def test_first_responses_avoid_heavy_imports(tmp_path: Path) -> None:
     done = run_with(tmp_path, HELLO + message("tools/list", 1), code=TELLING, fresh=True)
 
     assert [0, 1] == [json.loads(line)["id"] for line in done.stdout.splitlines()]
@@ -87,7 +87,7 @@ def envelope(client_name: str, **more: Any) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("params", [envelope("codex-mcp-client", progressToken=0), envelope("a program")])
-def test_a_stateless_list_is_the_sdks(params: dict[str, Any]) -> None:
+def test_stateless_list_matches_the_sdk(params: dict[str, Any]) -> None:
     chosen = settings.load(environ={})
     asked = [message(method, number, params) for number, method in enumerate(lists.METHODS, 1)]
 
@@ -104,7 +104,7 @@ def test_an_unusual_stateless_request_is_left_to_the_sdk(params: dict[str, Any])
     assert lists.stateless_list_reply(message("tools/list", 1, params), settings.load(environ={})) is None
 
 
-def test_the_first_stateless_answers_load_next_to_nothing(tmp_path: Path) -> None:
+def test_first_stateless_responses_avoid_heavy_imports(tmp_path: Path) -> None:
     asked = message("server/discover", 0, envelope("a")) + message("tools/list", 1, envelope("a", progressToken=0))
 
     done = run_with(tmp_path, asked, code=TELLING, fresh=True)
@@ -113,7 +113,7 @@ def test_the_first_stateless_answers_load_next_to_nothing(tmp_path: Path) -> Non
     assert ["loaded:", "loaded:"] == done.stderr.decode().splitlines()
 
 
-def test_a_client_that_is_quiet_at_first_gets_the_same_list(tmp_path: Path) -> None:
+def test_delayed_list_request_gets_the_same_list(tmp_path: Path) -> None:
     listing = message("tools/list", 1)
     with spawned(tmp_path, code=AT_ONCE) as client:
         client.initialize()
@@ -123,7 +123,7 @@ def test_a_client_that_is_quiet_at_first_gets_the_same_list(tmp_path: Path) -> N
     assert lists.list_reply(listing, settings.load(environ={})) == late
 
 
-def test_answers_come_in_the_order_of_what_was_sent(tmp_path: Path) -> None:
+def test_responses_follow_request_order(tmp_path: Path) -> None:
     with spawned(tmp_path) as client:
         client.write(HELLO + message("resources/list", 1) + b" \n" + b"x" * (limits.MCP_LINE_BYTES_MAX + 10) + b"\n")
         client.write(message("tools/list", 2) + message("ping", 3) + message("tools/list", 4))

@@ -1,4 +1,4 @@
-"""Many programs, each with a server of its own: small beside a node, and gone as soon as its program is."""
+"""One MCP server per client: each stays small if a shared server runs, and exits with its client."""
 
 import json
 import os
@@ -75,7 +75,7 @@ def ends_with_its_program(folder: Path, lines: int) -> bool:
 
 
 @needs_model
-def test_six_servers_beside_a_node_are_small_and_share_its_embedder(tmp_path: Path) -> None:
+def test_six_mcp_servers_stay_small_and_share_one_embedder(tmp_path: Path) -> None:
     def embeds(process: int) -> bool:
         return "onnxruntime" in Path(f"/proc/{process}/maps").read_text()
 
@@ -95,7 +95,7 @@ def test_six_servers_beside_a_node_are_small_and_share_its_embedder(tmp_path: Pa
 
 
 @pytest.mark.parametrize("beside_a_node", [False, True])
-def test_no_server_is_left_by_a_hundred_programs_that_were_killed(tmp_path: Path, beside_a_node: bool) -> None:
+def test_hundred_killed_clients_leave_no_server_running(tmp_path: Path, beside_a_node: bool) -> None:
     with ExitStack() as around:
         if beside_a_node:
             around.enter_context(serving(tmp_path))

@@ -1,4 +1,4 @@
-"""MCP on every network transport of one node: what clients are given, and who is kept out."""
+"""MCP on every network transport: features and access control."""
 
 import asyncio
 import json
@@ -56,7 +56,7 @@ CALLS: dict[str, dict[str, Any]] = {
 
 
 @every_transport
-def test_a_client_uses_all_that_the_server_has(node: Node, transport: str) -> None:
+def test_client_can_use_every_server_feature(node: Node, transport: str) -> None:
     async def run() -> None:
         async with session(node, transport) as client:
             listed = {tool.name for tool in (await client.list_tools()).tools}
@@ -77,7 +77,7 @@ def test_a_client_uses_all_that_the_server_has(node: Node, transport: str) -> No
 
 
 @every_transport
-def test_progress_reaches_who_asked_for_it(node: Node, transport: str) -> None:
+def test_progress_reaches_the_requesting_client(node: Node, transport: str) -> None:
     told: list[float] = []
 
     async def progress(done: float, _total: float | None, _label: str | None) -> None:
@@ -96,7 +96,7 @@ def test_progress_reaches_who_asked_for_it(node: Node, transport: str) -> None:
 @pytest.mark.filterwarnings("ignore:resources/:DeprecationWarning")
 @pytest.mark.filterwarnings("ignore:resources/:mcp.shared.exceptions.MCPDeprecationWarning")
 @every_transport
-def test_changes_of_what_a_client_subscribed_to_are_told(node: Node, transport: str) -> None:
+def test_subscribers_are_notified_of_changes(node: Node, transport: str) -> None:
     async def run() -> None:
         told: asyncio.Queue[str] = asyncio.Queue()
 
@@ -124,7 +124,7 @@ def test_changes_of_what_a_client_subscribed_to_are_told(node: Node, transport: 
 
 
 @every_transport
-def test_a_client_without_a_valid_key_is_kept_out(node: Node, transport: str) -> None:
+def test_client_without_a_valid_key_is_refused(node: Node, transport: str) -> None:
     async def enter() -> None:
         async with session(node, transport, "ctx_nobody"):
             pass
@@ -135,7 +135,7 @@ def test_a_client_without_a_valid_key_is_kept_out(node: Node, transport: str) ->
 
 
 @pytest.mark.parametrize("path", ["/v1/facts", "/health", "/metrics", "/docs", "/openapi.json", "/login", "/sse"])
-def test_websockets_lead_nowhere_but_to_mcp(node: Node, path: str) -> None:
+def test_websockets_are_accepted_only_for_mcp(node: Node, path: str) -> None:
     async def enter() -> None:
         async with websockets.connect(node.url.replace("http", "ws", 1) + path):
             pass
@@ -176,7 +176,7 @@ def test_tools_that_a_key_may_not_call_are_not_listed(node: Node, transport: str
 
 
 @every_transport
-def test_a_revoked_key_ends_an_open_conversation(node: Node, transport: str) -> None:
+def test_revoked_key_closes_an_open_connection(node: Node, transport: str) -> None:
     found = key(node, name=f"leaving-{transport}", scopes=["write"])
 
     async def run() -> None:
@@ -190,7 +190,7 @@ def test_a_revoked_key_ends_an_open_conversation(node: Node, transport: str) -> 
 
 
 @every_transport
-def test_a_name_is_an_agents_own_as_soon_as_it_has_a_key_even_in_open_conversations(node: Node, transport: str) -> None:
+def test_new_agent_key_reserves_its_name_even_on_open_connections(node: Node, transport: str) -> None:
     anybody, name = key(node, name=f"anybody-{transport}", scopes=["write"]), f"carol-{transport}"
 
     async def run() -> None:
@@ -233,7 +233,7 @@ def test_a_session_belongs_to_the_key_that_began_it(node: Node, http: httpx2.Cli
 
 
 @pytest.mark.parametrize("path", ["mcp", "sse", "messages?session_id=x"])
-def test_a_request_without_a_key_is_told_to_bring_one(node: Node, path: str) -> None:
+def test_request_without_a_key_gets_a_hint(node: Node, path: str) -> None:
     answer = httpx2.request("GET" if path == "sse" else "POST", f"{node.url}/{path}", timeout=60)
 
     assert (401, 'Bearer realm="cortex"') == (answer.status_code, answer.headers["www-authenticate"])
@@ -273,7 +273,7 @@ def test_the_configurations_in_the_documents_connect(node: Node) -> None:
         ({"host": "127.0.0.1:1234", "origin": "http://127.0.0.1:1234"}, 200),
     ],
 )
-def test_pages_of_others_cannot_call_under_a_name_of_theirs(
+def test_dns_rebinding_and_foreign_origins_are_refused(
     node: Node, http: httpx2.Client, named: dict[str, str], status: int
 ) -> None:
     answer = http.post(f"{node.url}/mcp", json=message("initialize", 0, INITIALIZE), headers=ACCEPTED | named)
@@ -281,7 +281,7 @@ def test_pages_of_others_cannot_call_under_a_name_of_theirs(
     assert status == answer.status_code
 
 
-def test_the_project_of_a_client_is_what_its_header_says_else_the_nodes(node: Node) -> None:
+def test_project_comes_from_the_header_or_the_server_default(node: Node) -> None:
     async def stored(secret: str, **more: str) -> str:
         async with session(node, "http", secret, **more) as client:
             result = await client.call_tool("cortex_store", {"content": "A fact of some project"})
@@ -319,7 +319,7 @@ ABOUT = {
 }
 
 
-def test_changes_are_told_without_a_session_too(node: Node, http: httpx2.Client) -> None:
+def test_changes_are_notified_without_a_session(node: Node, http: httpx2.Client) -> None:
     stored = http.post(f"{node.url}/v1/facts", json={"content": "Seen from afar"}).json()
     uri = f"cortex://facts/{stored['id']}"
     asked = {"notifications": {"resourceSubscriptions": [uri]}, "_meta": ABOUT}
@@ -336,7 +336,7 @@ def test_changes_are_told_without_a_session_too(node: Node, http: httpx2.Client)
     assert ("notifications/resources/updated", uri) == (changed["method"], changed["params"]["uri"])
 
 
-def test_a_request_without_a_session_is_answered_by_itself(node: Node, http: httpx2.Client) -> None:
+def test_request_without_a_session_is_stateless(node: Node, http: httpx2.Client) -> None:
     called = {"name": "cortex_search", "arguments": {"query": "invoices"}, "_meta": ABOUT}
     named = {"mcp-protocol-version": NEWEST, "mcp-method": "tools/call", "mcp-name": "cortex_search"}
 
@@ -346,7 +346,7 @@ def test_a_request_without_a_session_is_answered_by_itself(node: Node, http: htt
     assert "mcp-session-id" not in answer.headers
 
 
-def test_a_key_that_is_one_agents_is_told_so_when_it_calls_as_another(node: Node, http: httpx2.Client) -> None:
+def test_agent_bound_key_cannot_act_as_another_agent(node: Node, http: httpx2.Client) -> None:
     secret = key(node, name="dora", scopes=["write"], agent="dora")["secret"]
     called = {"name": "cortex_search", "arguments": {"query": "invoices"}, "_meta": ABOUT}
     named = {"mcp-protocol-version": NEWEST, "mcp-method": "tools/call", "mcp-name": "cortex_search"}
@@ -364,7 +364,7 @@ JUNK = [b"hello", b"", b"{", b"\xff\xfe", b"[]", b'{"jsonrpc":"2.0"}', b'{"jsonr
 
 
 @pytest.mark.parametrize("junk", JUNK)
-def test_junk_is_refused_and_the_session_goes_on(node: Node, http: httpx2.Client, junk: bytes) -> None:
+def test_junk_is_refused_and_the_session_survives(node: Node, http: httpx2.Client, junk: bytes) -> None:
     named = ACCEPTED | {"mcp-session-id": begun(http, node.url), "content-type": "application/json"}
 
     refused = http.post(f"{node.url}/mcp", content=junk, headers=named)
@@ -374,7 +374,7 @@ def test_junk_is_refused_and_the_session_goes_on(node: Node, http: httpx2.Client
     assert {} == http.post(f"{node.url}/mcp", json=message("ping", 1), headers=named).json()["result"]
 
 
-def test_junk_on_a_websocket_is_told_and_the_conversation_goes_on(node: Node) -> None:
+def test_junk_on_a_websocket_is_reported_and_the_connection_survives(node: Node) -> None:
     async def run() -> list[dict[str, Any]]:
         url = f"{node.url.replace('http', 'ws', 1)}/mcp"
         async with websockets.connect(url, additional_headers=headers(node.key)) as socket:
@@ -389,8 +389,7 @@ def test_junk_on_a_websocket_is_told_and_the_conversation_goes_on(node: Node) ->
     assert "cortex" == third["result"]["serverInfo"]["name"]
 
 
-def test_a_client_that_is_killed_leaves_nothing(node: Node) -> None:
-    """Its connection is all there was; the node has as many connections after it as before."""
+def test_killed_client_leaks_no_connection(node: Node) -> None:
     code = (
         "import asyncio, sys, websockets\n"
         "async def run():\n"
@@ -436,7 +435,7 @@ def over_http2(url: str, path: str) -> int:
                 return frame[0]
 
 
-def test_http2_is_spoken_and_every_transport_works_beside_it(tmp_path: Path) -> None:
+def test_every_transport_works_with_http2_enabled(tmp_path: Path) -> None:
     async def run(node: Node) -> None:
         for transport in TRANSPORTS:
             async with session(node, transport) as client:

@@ -195,7 +195,7 @@ def test_a_submodule_has_its_own_index(repository, scan):
     assert {"vendor/a.txt"} == scan(task)
 
 
-def test_an_oversized_file_keeps_its_stand_in(repository, monkeypatch):
+def test_oversized_file_keeps_its_placeholder_id(repository, monkeypatch):
     monkeypatch.setattr(blobs, "CONTENT_BYTES_MAX", 8)
     task = check_out(repository.write({"large": "more than the limit"}).commit())
 
@@ -236,7 +236,7 @@ def test_the_watcher_reads_only_changed_files(repository, read):
     assert {str(task.root / "a.txt")} == {path for path in read if path.startswith(str(task.root))}
 
 
-def test_clean_files_of_a_deleted_branch_can_be_restored_except_secrets(repository, tmp_path):
+def test_clean_files_of_a_deleted_branch_are_restorable_except_secrets(repository, tmp_path):
     task = check_out(repository.write(FILES).commit())
     age_files(task.write({"a.txt": "only on the branch", ".env": "TOKEN=hunter2"}).commit()).ask(jobs.ListFiles())
     repository.git("worktree", "remove", str(task.root))

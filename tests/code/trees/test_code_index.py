@@ -133,7 +133,7 @@ def test_a_damaged_index_file_is_rebuilt(repository: Repository, damage: str) ->
 @pytest.mark.parametrize(
     "sql", ["UPDATE state SET version = 'old'", "UPDATE parsed SET units = x'00'", "DROP TABLE name"]
 )
-def test_an_index_that_is_spoiled_while_open_is_rebuilt(repository: Repository, observer: Observer, sql: str) -> None:
+def test_index_corrupted_while_open_is_rebuilt(repository: Repository, observer: Observer, sql: str) -> None:
     repository.write({"a.py": define("one")})
     observer.files()
 
@@ -150,7 +150,7 @@ def test_an_index_that_is_deleted_while_open_is_rebuilt(repository: Repository) 
     assert [1, 0, 1] == [repository.ask(IndexCode(rebuild=rebuild)).parsed for rebuild in (False, False, True)]
 
 
-def test_verify_finds_damage_that_no_question_has_met(repository: Repository) -> None:
+def test_verify_finds_damage_that_queries_have_not_hit(repository: Repository) -> None:
     repository.write({"a.py": define("one")}).ask(IndexCode())
     repository.home.close()
     with closing(apsw.Connection(str(find_index(repository)))) as db:
@@ -199,7 +199,7 @@ def test_only_a_few_trees_stay_open(
     assert repository.root in workspace.trees.by_key
 
 
-def test_after_an_edit_background_work_finds_the_recent_callers_again(
+def test_recent_callers_are_recomputed_in_the_background_after_an_edit(
     repository: Repository, observer: Observer
 ) -> None:
     one = UnitId("a.py", 1)
@@ -243,9 +243,7 @@ def test_the_tree_in_use_keeps_its_answers_when_memory_is_short(repository: Repo
     assert (1_000, 1) == (len(first), len(find_callers()))
 
 
-def test_references_to_a_constructor_include_the_super_calls_that_may_reach_it(
-    repository: Repository, observer: Observer
-) -> None:
+def test_constructor_references_include_possible_super_calls(repository: Repository, observer: Observer) -> None:
     body = "    def __init__(self):\n        super().__init__()\n"
     repository.write(
         {

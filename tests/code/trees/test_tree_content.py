@@ -112,7 +112,7 @@ def test_files_outside_a_sparse_checkout_are_not_deleted(repository: Repository,
     assert "1 file outside the sparse checkout" in observer.describe()
 
 
-def test_edits_that_git_is_told_to_overlook_are_seen(repository: Repository, observer: Observer) -> None:
+def test_edits_that_git_is_configured_to_overlook_are_seen(repository: Repository, observer: Observer) -> None:
     repository.write({"a.py": "", "b.py": ""}).commit()
     repository.git("update-index", "--skip-worktree", "a.py")
     repository.git("update-index", "--assume-unchanged", "b.py")
@@ -174,7 +174,7 @@ def test_links_are_followed_only_inside_the_tree(repository: Repository, observe
 
 
 @linux_only
-def test_odd_names_are_kept_and_pipes_are_passed_over(repository: Repository, observer: Observer) -> None:
+def test_odd_names_are_included_and_pipes_are_skipped(repository: Repository, observer: Observer) -> None:
     odd = sorted([":(glob)a", "-rf", "new\nline", 'quo"te', "tab\t", "*", "back\\slash", "日本 語/é"])
     repository.write(dict.fromkeys([*odd, os.fsdecode(b"\xff.py")], "1"))
     os.mkfifo(repository.root / "pipe.py")

@@ -1,4 +1,4 @@
-"""A tree is never stale, and a listener hears of every change."""
+"""A tree is never stale, and listeners are notified of every change."""
 
 import os
 import random
@@ -117,7 +117,7 @@ def test_a_change_is_announced_again_after_a_listener_failed(repository: Reposit
     assert [b"1"] == [change.content for change in observer.seen]
 
 
-def test_a_change_that_only_another_process_saw_is_undone_aloud(repository: Repository, observer: Observer) -> None:
+def test_undoing_a_change_seen_by_another_process_is_announced(repository: Repository, observer: Observer) -> None:
     repository.write({"a.bin": b"1"}).commit()
     observer.files()
     with Observer(repository.write({"a.bin": b"2"}).root, observer.settings.folder) as other:

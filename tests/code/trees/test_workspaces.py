@@ -166,7 +166,7 @@ def test_kept_content_is_verified_and_not_deleted_by_accident(repository: Reposi
     assert ([], False, True) == (list_names(repository), path.parent.exists(), repository.root.exists())
 
 
-def test_a_work_file_is_migrated_and_a_newer_one_refused(
+def test_workspace_db_is_migrated_and_a_newer_one_refused(
     repository: Repository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = find_work_file(repository)
@@ -182,7 +182,7 @@ def test_a_work_file_is_migrated_and_a_newer_one_refused(
         repository.ask(IndexCode())
 
 
-def test_a_damaged_work_file_is_never_replaced(repository: Repository, tmp_path: Path) -> None:
+def test_damaged_workspace_db_is_never_replaced(repository: Repository, tmp_path: Path) -> None:
     path = find_work_file(repository)
     repository.home.close()
     path.write_bytes(b"junk" * 999)

@@ -88,7 +88,7 @@ def run_hook(shop, monkeypatch):
 
 
 @pytest.mark.parametrize("host", [host for host in HOSTS if host.shell_hook], ids=lambda host: host.name)
-def test_the_hook_before_a_shell_command_keeps_the_work_and_decides_nothing(shop, host, run_hook, capfd):
+def test_pre_shell_hook_saves_work_without_a_permission_decision(shop, host, run_hook, capfd):
     shop.write(WORK)
 
     code = run_hook(host.name, host.shell_hook.event, (host.shell_hook.matcher or "run_in_terminal").partition("|")[0])
@@ -151,7 +151,7 @@ def test_a_restore_tells_edits_from_line_ends_that_git_converted(repository):
     assert [b"edit\r\n", b"b1\r\n"] == [(repository.root / name).read_bytes() for name in "ab"]
 
 
-def test_a_restore_says_since_when_nothing_was_watching(tmp_path):
+def test_restore_reports_when_watching_stopped(tmp_path):
     with CodeHome(tmp_path / "home", code_worker="on") as home:
         shop = Repository(tmp_path / "shop", home).write({"a": "old"}).commit()
         shop.ask(jobs.ShowVersionsStatus())

@@ -17,7 +17,7 @@ from nodes import running
 
 
 @pytest.mark.parametrize("separator", [".", "_"])
-def test_the_earlier_workflow_runs_over_mcp_with_the_default_tools(tmp_path, separator):
+def test_legacy_workflow_runs_over_mcp_with_the_default_tools(tmp_path, separator):
     source = "/// Add two numbers.\npub fn add(a: i32, b: i32) -> i32 { a + b }\n"
     calls = {
         "cortex.workspace.create": {
@@ -73,7 +73,7 @@ def test_python_writes_and_restores(repository, tmp_path, monkeypatch):
         assert "first" == memory.vfs_read("a").content
 
 
-def test_a_key_gets_no_secrets_file_and_deleting_its_project_names_the_kept_versions(repository, tmp_path):
+def test_key_cannot_read_secrets_and_project_deletion_notes_versions(repository, tmp_path):
     repository.write({"secrets.yaml": "token: hunter"}).commit()
     repository.write({"secrets.yaml": None, "credentials.json": '{"token": "hunter"}', "a": "plain"})
 
@@ -100,7 +100,7 @@ def test_a_key_gets_no_secrets_file_and_deleting_its_project_names_the_kept_vers
             assert "cortex workspace delete store --force" in admin.delete_project("shop", yes=yes).note
 
 
-def test_the_unlisted_tools_keep_to_a_keys_scope_and_projects_also_after_a_rename(repository, tmp_path):
+def test_unlisted_tools_respect_key_scope_and_projects_after_a_rename(repository, tmp_path):
     outside = tmp_path / "outside"
     outside.mkdir()
     (repository.root / "link").symlink_to(outside)

@@ -1,4 +1,4 @@
-"""What was seen on disk can be restored, within the budget, until it is forgotten."""
+"""File versions seen on disk can be restored, within the storage budget, until they are forgotten."""
 
 import random
 from contextlib import closing
@@ -18,7 +18,7 @@ from cortex.code.workspaces.jobs import IndexCode, VerifyWorkspace
 LOOK = jobs.ShowFileHistory()
 
 
-def test_a_moment_comes_back_exactly_and_that_can_be_undone(repository):
+def test_point_in_time_restore_is_exact_and_undoable(repository):
     root = repository.write({"a": "committed", "same": "same"}).commit().root
     repository.write({"a": b"dos\r\n", "d/bin": bytes(range(256)), "run": "#!/bin/sh", "empty": ""})
     (root / "run").chmod(0o700)
@@ -35,7 +35,7 @@ def test_a_moment_comes_back_exactly_and_that_can_be_undone(repository):
         assert expected == describe_folder(root)
 
 
-def test_a_restore_keeps_what_nobody_had_seen(repository):
+def test_restore_saves_unrecorded_content_first(repository):
     repository.write({"a": "first"}).ask(LOOK)
 
     (file,) = repository.write({"a": "unseen"}).ask(jobs.RestoreFiles(path="a")).files
@@ -68,7 +68,7 @@ def test_work_outlives_its_worktree_and_its_collected_branch(repository, tmp_pat
     assert ["done", "draft"] == [file.path for file in restored.files]
 
 
-def test_a_hook_names_the_author_of_what_was_seen_before_it(repository):
+def test_hook_attributes_already_recorded_changes(repository):
     repository.write({"before": "0"}).ask(LOOK)
     repository.write({"edited": "1", "generated": "2"}).ask(LOOK)
 
@@ -107,7 +107,7 @@ def test_the_budget_drops_large_old_versions_and_spares_snapshots(tmp_path):
             folder.ask(jobs.RestoreFiles(path="data", version=2))
 
 
-def test_forgetting_leaves_nothing_in_the_raw_files_and_spares_other_versions(repository):
+def test_forget_erases_raw_bytes_and_spares_other_versions(repository):
     code, rest = repository.home.settings.code_folder, f"# {random.Random(1).randbytes(300).hex()}\n"
     repository.write({"a.py": f"def zqxjleak(): pass\n{rest}"}).ask(IndexCode())
     repository.ask(jobs.SnapshotTree(name="leaked"))

@@ -1,4 +1,4 @@
-"""After a host's clean-up, the plainest restore brings back the work and nothing else."""
+"""After a client cleans up a worktree, a plain restore recovers the work and nothing else."""
 
 import shutil
 
@@ -29,7 +29,7 @@ def read_files(tree):
     return {file.name: file.read_text() for file in tree.root.glob("[!.]*")}
 
 
-def test_a_folder_gets_back_what_was_reset_and_keeps_what_was_committed(task):
+def test_restore_recovers_reset_work_and_preserves_commits(task):
     task.write({"b": "committed"}).commit()
     wipe(task)
 
@@ -38,7 +38,7 @@ def test_a_folder_gets_back_what_was_reset_and_keeps_what_was_committed(task):
     assert {"a": "edited", "b": "committed", "new": "added"} == read_files(task)
 
 
-def test_an_agent_whose_worktree_was_wiped_and_removed_gets_its_work_back(repository, task):
+def test_work_is_recovered_from_a_wiped_and_removed_worktree(repository, task):
     wipe(task)
     repository.git("worktree", "remove", str(task.root))
 
@@ -58,7 +58,7 @@ def test_a_removal_that_was_seen_halfway_loses_no_file(repository, task):
     assert {"a": "edited", "b": "edited", "new": "added"} == read_files(repository)
 
 
-def test_a_write_from_a_removed_worktree_does_not_land_in_another_workspace(repository, task, tmp_path):
+def test_write_from_a_removed_worktree_never_hits_another_workspace(repository, task, tmp_path):
     repository.ask(CreateWorkspace(name="other", root_path=str(tmp_path / "other")))
     shutil.rmtree(task.root)
 
@@ -68,7 +68,7 @@ def test_a_write_from_a_removed_worktree_does_not_land_in_another_workspace(repo
     assert not (tmp_path / "other").exists()
 
 
-def test_restoring_a_snapshot_leaves_the_ignored_files_that_it_could_not_hold(task):
+def test_snapshot_restore_leaves_ignored_files_alone(task):
     task.write({".gitignore": "output"}).ask(jobs.WriteFile(path="output", content="ignored"))
     task.ask(jobs.SnapshotTree(name="before"))
 
@@ -77,7 +77,7 @@ def test_restoring_a_snapshot_leaves_the_ignored_files_that_it_could_not_hold(ta
     assert {"a": "old", "b": "old", "output": "ignored"} == read_files(task)
 
 
-def test_what_a_worktree_merged_from_main_does_not_replace_newer_files(repository, task):
+def test_changes_merged_from_main_do_not_replace_newer_files(repository, task):
     repository.write({"b": "merged"}).commit()
     task.git("merge", "-q", "main")
     task.write({"a": "edited"}).ask(LOOK)
@@ -88,7 +88,7 @@ def test_what_a_worktree_merged_from_main_does_not_replace_newer_files(repositor
     assert {"a": "edited", "b": "newest"} == read_files(repository)
 
 
-def test_what_was_committed_to_main_under_watch_outlives_git(repository, task):
+def test_watched_commits_to_main_are_restorable_after_git_loses_them(repository, task):
     repository.ask(LOOK)
     repository.write({"a": "committed later"}).commit().ask(jobs.SnapshotTree(name="kept"))
     shutil.rmtree(repository.root)

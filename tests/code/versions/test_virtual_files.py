@@ -132,7 +132,7 @@ def test_git_can_apply_a_diff(repository, tmp_path):
     assert "" == repository.git("status", "--porcelain")
 
 
-def test_a_fork_leaves_out_a_secrets_file_whose_content_is_kept_under_another_name(repository):
+def test_fork_omits_a_secrets_file_even_if_its_content_is_stored(repository):
     repository.write({".env": "A=1", ".env.example": "A=1"}).ask(jobs.ForkTree(name="draft"))
 
     assert "A=1" == repository.ask(jobs.ReadFile(path=".env.example", tree="draft")).content

@@ -103,7 +103,7 @@ def test_worktrees_beyond_the_open_ones_are_scanned_in_turn(repository, monkeypa
         threads.stop()
 
 
-def test_a_killed_worker_is_restarted_without_a_question_and_a_stopped_one_is_not(watched):
+def test_killed_worker_restarts_automatically_but_stopped_one_does_not(watched):
     files = WorkerFiles(watched.home.settings.code_folder)
 
     os.kill(int(re.findall(r"process (\d+): started", files.log.read_text())[-1]), signal.SIGKILL)
@@ -165,7 +165,7 @@ def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, polled, m
     assert "first" == task.ask(jobs.ReadFile(path="draft", version=1)).content
 
 
-def test_a_write_in_an_idle_worktree_is_kept_without_waiting_for_its_turn(repository, polled, monkeypatch):
+def test_write_in_an_idle_worktree_is_recorded_immediately(repository, polled, monkeypatch):
     if find_file_system(repository.root) not in _LOCAL_FILE_SYSTEMS:
         pytest.skip("needs a change feed")
     for name, value in {"OPEN_WORKTREES_MAX": 2, "_TURN_SECONDS": 0, "_REST_FACTOR": 1e-9}.items():
