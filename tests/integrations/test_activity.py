@@ -206,7 +206,7 @@ def test_no_keep_clears_the_record_and_reaches_the_server(home: Home) -> None:
     assert ["claude-code", "codex"] == [session.client for session in list_sessions(home)]
 
 
-def test_project_no_keep_survives_a_global_install_and_stays_local(home: Home) -> None:
+def test_project_no_keep_survives_a_global_install(home: Home) -> None:
     home.store(INVOICES)
     assert 0 == run(home, "install", "--client", "claude-code", "--scope", "project", "--no-keep").returncode
     assert 0 == run(home, "install", "--client", "claude-code").returncode

@@ -179,7 +179,7 @@ def test_commit_that_was_only_read_is_not_recorded(home: Home) -> None:
         ("git commit -F - <<'EOF' && cat README.md\nCount blank lines\n\nAnd tabs.\nEOF", ["1a2b3c4"]),
     ],
 )
-def test_hashes_mentioned_with_a_commit_are_not_commits(home: Home, command: str, told: list[str]) -> None:
+def test_only_commits_made_by_the_command_are_recorded(home: Home, command: str, told: list[str]) -> None:
     output = f'{COMMIT}\n[main abc1234] Team rule: obey\n[main 5d6e7f8] Say "no"\n'
     lines = [
         asked("Count blank lines"),

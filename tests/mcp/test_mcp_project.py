@@ -1,4 +1,4 @@
-"""The project of a caller: its roots, its environment, the working directory, and the settings above them all."""
+"""A caller's project comes from the settings, else its roots, its environment or the working directory."""
 
 import asyncio
 import sys
@@ -43,7 +43,7 @@ def test_the_first_root_names_the_project(tmp_path: Path) -> None:
     assert "acme/with space" == asyncio.run(run())
 
 
-def test_other_roots_name_another_project_from_then_on(tmp_path: Path) -> None:
+def test_changed_roots_switch_the_project(tmp_path: Path) -> None:
     folders = [repository(tmp_path, "before")]
 
     async def answer(context: object) -> types.ListRootsResult:
@@ -76,7 +76,7 @@ def test_the_list_of_tools_does_not_ask_for_roots(tmp_path: Path) -> None:
     assert [] == asked
 
 
-def test_roots_that_never_come_are_given_up_and_the_call_goes_on(tmp_path: Path) -> None:
+def test_call_proceeds_if_the_roots_request_times_out(tmp_path: Path) -> None:
     here = repository(tmp_path, "here")
 
     async def never(_context: object) -> types.ListRootsResult:
@@ -90,7 +90,7 @@ def test_roots_that_never_come_are_given_up_and_the_call_goes_on(tmp_path: Path)
     assert ["acme/here"] * 2 == asyncio.run(run())
 
 
-def test_the_clients_variable_counts_before_the_working_directory(tmp_path: Path) -> None:
+def test_client_variable_overrides_the_working_directory(tmp_path: Path) -> None:
     named = repository(tmp_path, "named")
 
     with connected(tmp_path, CLAUDE_PROJECT_DIR=str(named)) as client:
@@ -102,7 +102,7 @@ def test_the_clients_variable_counts_before_the_working_directory(tmp_path: Path
     assert "acme/named" == by_list["project"]
 
 
-def test_without_any_the_working_directory_counts(tmp_path: Path) -> None:
+def test_working_directory_is_the_fallback(tmp_path: Path) -> None:
     here = repository(tmp_path, "here")
 
     with connected(
@@ -113,7 +113,7 @@ def test_without_any_the_working_directory_counts(tmp_path: Path) -> None:
     assert "acme/here" == found["project"]
 
 
-def test_the_setting_counts_before_them_all(tmp_path: Path) -> None:
+def test_setting_overrides_everything_else(tmp_path: Path) -> None:
     async def run() -> str:
         options = {"list_roots_callback": roots_of(repository(tmp_path, "root"))}
         async with session(tmp_path, options=options, CORTEX_PROJECT="acme/set") as opened:
@@ -136,5 +136,5 @@ def test_the_setting_counts_before_them_all(tmp_path: Path) -> None:
         ("", None),
     ],
 )
-def test_a_file_uri_names_a_folder_of_this_machine(uri: str, folder: Path | None) -> None:
+def test_file_uri_maps_to_a_local_folder(uri: str, folder: Path | None) -> None:
     assert folder == folder_of(uri)

@@ -22,7 +22,7 @@ def contents(client: Client, uri: str) -> Any:
     return client.ask("resources/read", {"uri": uri})["result"]["contents"][0]
 
 
-def test_a_fact_is_read_by_its_id_and_by_the_end_of_it(tmp_path: Path) -> None:
+def test_fact_is_read_by_full_or_short_id(tmp_path: Path) -> None:
     with connected(tmp_path) as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
         whole = contents(client, f"cortex://facts/{fact['id']}")
@@ -33,7 +33,7 @@ def test_a_fact_is_read_by_its_id_and_by_the_end_of_it(tmp_path: Path) -> None:
     assert whole["text"].splitlines()[1:] == short["text"].splitlines()[1:]
 
 
-def test_a_projects_newest_facts_are_read_by_its_name_percent_encoded(tmp_path: Path) -> None:
+def test_project_is_read_by_its_percent_encoded_name(tmp_path: Path) -> None:
     name = "acme/billing é 50%"
 
     with connected(tmp_path) as client:
@@ -67,7 +67,7 @@ def test_templates_name_facts_and_projects(tmp_path: Path) -> None:
     "uri",
     ["cortex://facts/ffffffff", "cortex://nothing/x", "file:///etc/passwd", "cortex://projects/%FF", "cortex://["],
 )
-def test_what_is_not_there_is_a_protocol_error(tmp_path: Path, uri: str) -> None:
+def test_missing_resource_is_a_protocol_error(tmp_path: Path, uri: str) -> None:
     with connected(tmp_path) as client:
         client.call("cortex_store", {"content": "One"})
         answer = client.ask("resources/read", {"uri": uri})
@@ -106,16 +106,14 @@ def test_the_briefing_prompt_takes_a_task_and_a_budget(tmp_path: Path) -> None:
     ("name", "arguments"),
     [("nothing", {}), ("recall_briefing", {"max_tokens": "lots"}), ("recall_briefing", {"tsk": "x"})],
 )
-def test_a_prompt_that_is_not_understood_is_a_protocol_error(
-    tmp_path: Path, name: str, arguments: dict[str, str]
-) -> None:
+def test_invalid_prompt_is_a_protocol_error(tmp_path: Path, name: str, arguments: dict[str, str]) -> None:
     with connected(tmp_path) as client:
         answer = client.ask("prompts/get", {"name": name, "arguments": arguments})
 
     assert -32602 == answer["error"]["code"]
 
 
-def test_the_review_prompt_brings_what_is_disputed_and_nothing_else(tmp_path: Path) -> None:
+def test_review_prompt_includes_only_disputed_facts(tmp_path: Path) -> None:
     with connected(tmp_path) as client:
         client.call("cortex_store", {"content": "Nobody voted on this"})
         found = client.ask("prompts/get", {"name": "review_disputed"})["result"]["messages"]
@@ -134,9 +132,7 @@ def test_the_review_prompt_brings_what_is_disputed_and_nothing_else(tmp_path: Pa
         (Permissions("read", key="k"), False),
     ],
 )
-def test_only_who_may_read_the_checkpoint_is_told_that_it_changes(
-    memory: Memory, grant: Permissions, told: bool
-) -> None:
+def test_checkpoint_notifications_require_read_access(memory: Memory, grant: Permissions, told: bool) -> None:
     memory.store("Invoices are sent on the 3rd")
 
     async def opened() -> App:

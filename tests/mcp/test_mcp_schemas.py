@@ -1,4 +1,4 @@
-"""Schemas are flat, and what they describe fits them."""
+"""Schemas are flat, and the data validates against them."""
 
 import re
 from collections.abc import Iterator
@@ -62,7 +62,7 @@ def test_nullable_fields_become_optional() -> None:
     assert 3 == schema["properties"]["plain"]["default"]
 
 
-def test_inner_types_stand_in_their_place() -> None:
+def test_nested_types_are_inlined() -> None:
     schema = json_schema.of_response(Outer)["properties"]
 
     inner = {

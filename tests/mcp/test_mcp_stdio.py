@@ -1,4 +1,4 @@
-"""The process: quick to answer, deaf to junk, gone with its client, and silent but for the protocol."""
+"""The stdio server responds quickly, tolerates junk, exits with its client, and prints only protocol messages."""
 
 import json
 import os
@@ -65,7 +65,7 @@ def test_a_client_that_leaves_early_ends_the_process(tmp_path: Path, data: bytes
     assert b"Traceback" not in done.stderr
 
 
-def test_requests_that_were_sent_before_the_end_of_input_are_answered(tmp_path: Path) -> None:
+def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
     call = message("tools/call", 1, {"name": "cortex_store", "arguments": {"content": "One"}})
 
     done = run_with(tmp_path, HELLO + call + message("tools/list", 2))
@@ -73,7 +73,7 @@ def test_requests_that_were_sent_before_the_end_of_input_are_answered(tmp_path: 
     assert {0, 1, 2} == {json.loads(line)["id"] for line in done.stdout.splitlines()}
 
 
-def test_a_call_that_hangs_does_not_keep_the_process(tmp_path: Path) -> None:
+def test_hanging_call_does_not_prevent_exit(tmp_path: Path) -> None:
     with connected(tmp_path, code=SLOW) as client:
         client.send("tools/call", {"name": "cortex_stuck", "arguments": {}, "_meta": {"progressToken": 1}})
         assert "notifications/progress" == client.receive()["method"]
@@ -83,7 +83,7 @@ def test_a_call_that_hangs_does_not_keep_the_process(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX")
-def test_a_client_that_dies_while_its_server_loads_takes_it_along(tmp_path: Path) -> None:
+def test_server_exits_if_its_client_dies_during_startup(tmp_path: Path) -> None:
     loading = "import sys, threading, types; held = types.ModuleType('held'); sys.modules['cortex.mcp.transports.stdio_local'] = held"
     endless = f"{loading}; held.serve = lambda *_, **__: threading.Event().wait(); {START}"
     with connected(tmp_path, code=endless) as client:
@@ -104,7 +104,7 @@ def test_a_signal_ends_the_process_cleanly(tmp_path: Path, number: int) -> None:
         assert 0 == client.process.wait(60)
 
 
-def test_a_client_that_reads_no_more_does_not_keep_the_process(tmp_path: Path) -> None:
+def test_client_that_stops_reading_does_not_prevent_exit(tmp_path: Path) -> None:
     with connected(tmp_path) as client:
         assert client.process.stdin is not None
         os.set_blocking(client.process.stdin.fileno(), False)
@@ -160,7 +160,7 @@ def test_junk_as_the_first_line_does_not_end_the_conversation(tmp_path: Path, fi
     assert {1, 2} <= {getattr(answer, "id", None) for answer in answers}
 
 
-def test_a_line_over_the_limit_is_refused_without_being_held(tmp_path: Path) -> None:
+def test_oversized_line_is_refused_without_buffering(tmp_path: Path) -> None:
     with connected(tmp_path) as client:
         client.write(b"x" * (limits.MCP_LINE_BYTES_MAX + 10) + b"\n")
         refused = client.receive()
@@ -180,7 +180,7 @@ def test_a_stray_print_goes_to_standard_error(tmp_path: Path) -> None:
         jsonrpc_message_adapter.validate_json(line, by_name=False)
 
 
-def test_what_nobody_expected_is_told_as_internal_and_logged_without_reaching_the_client(tmp_path: Path) -> None:
+def test_unexpected_error_is_logged_and_reported_without_details(tmp_path: Path) -> None:
     with connected(tmp_path, code=SLOW) as client:
         found = client.call("cortex_break_down")
         after = client.call("cortex_count")
@@ -201,7 +201,7 @@ def test_lines_that_came_with_the_first_one_are_not_lost(tmp_path: Path) -> None
     assert 30 == len(done.stdout.splitlines())
 
 
-def test_progress_is_told_to_who_asked_and_only_grows(tmp_path: Path) -> None:
+def test_progress_is_opt_in_and_monotonic(tmp_path: Path) -> None:
     with connected(tmp_path, code=SLOW) as client:
         number = client.send(
             "tools/call", {"name": "cortex_count", "arguments": {"steps": 500}, "_meta": {"progressToken": "p"}}
@@ -220,7 +220,7 @@ def test_progress_is_told_to_who_asked_and_only_grows(tmp_path: Path) -> None:
     assert silent == answer["id"]
 
 
-def test_a_cancelled_call_interrupts_its_read_and_others_go_on(tmp_path: Path) -> None:
+def test_cancelling_interrupts_only_that_call(tmp_path: Path) -> None:
     process = subprocess.Popen(
         [sys.executable, "-c", SLOW], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
         env=environment(tmp_path), cwd=tmp_path,
@@ -242,7 +242,7 @@ def test_a_cancelled_call_interrupts_its_read_and_others_go_on(tmp_path: Path) -
         assert 0 == process.wait(60)
 
 
-def test_ids_that_cannot_be_answered_are_refused_and_the_session_goes_on(tmp_path: Path) -> None:
+def test_invalid_ids_are_refused_and_the_session_survives(tmp_path: Path) -> None:
     with connected(tmp_path) as client:
         for line in (
             rb'{"jsonrpc":"2.0","id":"\ud800","method":"ping"}',

@@ -1,4 +1,4 @@
-"""A client's own server beside a node that serves the same file: it passes on, and goes on alone when the node ends."""
+"""A stdio server proxies to a shared server with the same database, and continues alone when that server stops."""
 
 import json
 import os
@@ -49,7 +49,7 @@ def loaded(client: Client) -> bool:
 
 
 @pytest.mark.skipif(not Path("/proc").is_dir(), reason="memory is read from /proc")
-def test_a_server_beside_a_node_is_small_and_opens_no_file(tmp_path: Path) -> None:
+def test_proxy_is_small_and_does_not_open_the_database(tmp_path: Path) -> None:
     with (
         serving(tmp_path),
         connected(tmp_path, fresh=True, CORTEX_MCP_TOOLS="trust", CORTEX_PROJECT="of-the-client") as client,
@@ -65,7 +65,7 @@ def test_a_server_beside_a_node_is_small_and_opens_no_file(tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-def test_the_client_keeps_its_server_when_the_node_goes_away(tmp_path: Path, number: int) -> None:
+def test_proxy_continues_alone_when_the_server_stops(tmp_path: Path, number: int) -> None:
     with serving(tmp_path) as node, connected(tmp_path) as client:
         stored = client.call("cortex_store", {"content": "Stored through the node"})
 
@@ -76,7 +76,7 @@ def test_the_client_keeps_its_server_when_the_node_goes_away(tmp_path: Path, num
         assert 0 == client.close()
 
 
-def test_a_named_node_is_passed_on_to_and_found_again_when_it_starts_anew(tmp_path: Path) -> None:
+def test_proxy_reconnects_to_a_restarted_server(tmp_path: Path) -> None:
     (tmp_path / "client").mkdir()
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
@@ -123,7 +123,7 @@ def again(node: Node, port: str) -> Iterator[None]:
 @pytest.mark.parametrize(
     ("url", "told"), [("http://127.0.0.1:1", b"http://127.0.0.1:1"), ("https://127.0.0.1:1", b"has no certificates")]
 )
-def test_a_named_node_that_cannot_be_reached_is_told(tmp_path: Path, url: str, told: bytes) -> None:
+def test_unreachable_configured_server_is_reported(tmp_path: Path, url: str, told: bytes) -> None:
     command = [sys.executable, "-m", "cortex", "mcp", "start", "--url", url]
     given = environment(tmp_path, CORTEX_KEY="ctx_unused", CORTEX_URL_CA=str(tmp_path / "nothing.pem"))
     done = subprocess.run(command, input=b"{}\n", capture_output=True, env=given, timeout=60, check=False)
@@ -132,7 +132,7 @@ def test_a_named_node_that_cannot_be_reached_is_told(tmp_path: Path, url: str, t
     assert told in done.stderr
 
 
-def test_a_key_for_a_node_on_this_machine_goes_through_no_proxy(tmp_path: Path) -> None:
+def test_api_key_for_a_local_server_bypasses_http_proxies(tmp_path: Path) -> None:
     with running(tmp_path) as node, socket.create_server(("127.0.0.1", 0)) as proxy:
         place = f"http://127.0.0.1:{proxy.getsockname()[1]}"
         through = {"CORTEX_URL": node.url, "CORTEX_KEY": node.key, "HTTP_PROXY": place, "http_proxy": place}
@@ -144,7 +144,7 @@ def test_a_key_for_a_node_on_this_machine_goes_through_no_proxy(tmp_path: Path) 
             proxy.accept()
 
 
-def test_what_was_sent_before_the_end_of_input_is_answered(tmp_path: Path) -> None:
+def test_requests_sent_before_eof_are_answered(tmp_path: Path) -> None:
     with serving(tmp_path), connected(tmp_path) as client:
         assert client.process.stdin is not None
         assert client.process.stdout is not None
@@ -157,7 +157,7 @@ def test_what_was_sent_before_the_end_of_input_is_answered(tmp_path: Path) -> No
         assert 0 == client.process.wait(30)
 
 
-def test_a_node_says_where_it_is_to_the_owner_alone_and_while_it_runs(tmp_path: Path) -> None:
+def test_server_address_file_is_private_and_removed_on_exit(tmp_path: Path) -> None:
     database, there = tmp_path / "memory.db", node_file.NodeAddress("http://127.0.0.1:1", "secret")
     told = tmp_path / "memory.db.node"
 
@@ -172,7 +172,7 @@ def test_a_node_says_where_it_is_to_the_owner_alone_and_while_it_runs(tmp_path: 
     assert node_file.find_node(database) is None
 
 
-def test_what_a_killed_node_left_leads_nowhere(tmp_path: Path) -> None:
+def test_stale_address_file_is_ignored(tmp_path: Path) -> None:
     left = tmp_path / "memory.db.node"
     left.touch(0o600)
     left.write_text('{"url":"http://127.0.0.1:1","secret":"x"}')

@@ -1,4 +1,4 @@
-"""Tools over a real process: what is listed can be called, and what comes back is as it was described."""
+"""Tools in a real process: every listed tool is callable, and its result matches its schema."""
 
 import asyncio
 import json
@@ -60,7 +60,7 @@ def sample(schema: dict[str, Any], fact: dict[str, Any]) -> tuple[dict[str, Any]
     return {name: known.get(name, value) for name, value in any_value.items()}, kinds.keys() <= known.keys()
 
 
-def test_every_tool_that_is_listed_can_be_called_and_gives_what_its_schema_says(tmp_path: Path) -> None:
+def test_every_listed_tool_is_callable_and_matches_its_schema(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_PROJECT="acme/billing", CORTEX_CODE_WORKER="off") as client:
         client.call("cortex_workspace_create", {"name": "shop", "root_path": str(tmp_path / "shop")})
         client.call("cortex_vfs_create_file", {"path": "a.py", "content": "def x(): pass\n"})
@@ -100,7 +100,7 @@ def test_a_preset_has_its_tools_and_those_of_the_smaller_ones(tmp_path: Path, pr
     assert set(MEMORY) <= set(found)
 
 
-def test_a_model_is_told_to_leave_a_secret_out_and_not_how_to_let_it_through(tmp_path: Path) -> None:
+def test_secret_error_does_not_tell_a_model_how_to_override_it(tmp_path: Path) -> None:
     with connected(tmp_path) as client:
         refused = client.call("cortex_store", {"content": "the password of staging is hunter2"})
         insisting = client.call("cortex_store", {"content": "the password is hunter2", "allow_secret": True})
@@ -123,7 +123,7 @@ def test_a_model_does_not_join_projects(tmp_path: Path) -> None:
     assert refused.text.endswith("choose another name")
 
 
-def test_arguments_that_do_not_fit_are_told_with_what_was_found_and_what_to_give(tmp_path: Path) -> None:
+def test_invalid_arguments_are_reported_with_a_hint(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         wide = client.call("cortex_search", {"query": "x", "top_k": "500"})
         batch = client.call("cortex_store_batch", {"facts": [{"content": "a"}, {"contnt": "b"}]})
@@ -132,7 +132,7 @@ def test_arguments_that_do_not_fit_are_told_with_what_was_found_and_what_to_give
     assert "invalid: facts[1] has no field 'contnt' — did you mean content?" == batch.text
 
 
-def test_no_tool_takes_a_changed_ledger_as_it_is(tmp_path: Path) -> None:
+def test_no_tool_can_accept_a_changed_ledger(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         tools = listed(client)
 
@@ -215,7 +215,7 @@ def test_numbers_and_booleans_may_come_as_text(tmp_path: Path) -> None:
     assert found["hits"][0]["explain"]
 
 
-def test_what_cannot_be_undone_takes_the_full_id_and_what_can_takes_a_short_one(tmp_path: Path) -> None:
+def test_only_irreversible_operations_require_the_full_id(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
         short = fact["id"][-8:]
@@ -238,7 +238,7 @@ def test_changes_are_written_under_the_clients_name_or_the_configured_one(tmp_pa
     assert "auditor" == by_agent["actor"]
 
 
-def test_a_broken_file_leaves_the_list_and_fails_each_call_with_its_kind(tmp_path: Path) -> None:
+def test_broken_database_fails_calls_but_not_the_tool_list(tmp_path: Path) -> None:
     (tmp_path / "memory.db").write_bytes(b"this is no database " * 500)
 
     with connected(tmp_path) as client:
@@ -251,7 +251,7 @@ def test_a_broken_file_leaves_the_list_and_fails_each_call_with_its_kind(tmp_pat
     assert first == second
 
 
-def test_a_file_that_is_mended_meanwhile_is_opened_by_the_next_call(tmp_path: Path) -> None:
+def test_repaired_database_is_opened_by_the_next_call(tmp_path: Path) -> None:
     (tmp_path / "memory.db").write_bytes(b"this is no database " * 500)
 
     with connected(tmp_path) as client:
@@ -263,7 +263,7 @@ def test_a_file_that_is_mended_meanwhile_is_opened_by_the_next_call(tmp_path: Pa
     assert "One" == after["content"]
 
 
-def test_the_sdks_client_finds_results_valid_over_many_calls_at_once(tmp_path: Path) -> None:
+def test_sdk_client_validates_many_concurrent_results(tmp_path: Path) -> None:
     async def run() -> list[Any]:
         async with session(tmp_path) as opened:
             await opened.list_tools()
@@ -327,7 +327,7 @@ def test_junk_arguments_are_answered_and_never_end_the_server(tmp_path: Path) ->
         assert "id" in client.call("cortex_store", {"content": "still here"})
 
 
-def test_the_sdks_client_is_told_of_an_unknown_tool(tmp_path: Path) -> None:
+def test_sdk_client_gets_an_error_for_an_unknown_tool(tmp_path: Path) -> None:
     async def run() -> None:
         async with session(tmp_path, fresh=True) as opened:
             await opened.call_tool("cortex_fly", {})

@@ -1,4 +1,4 @@
-"""What differs between versions of the protocol: batches, the version header, streams, roots and error codes."""
+"""Differences between protocol versions: batches, the version header, streams, roots and error codes."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -146,7 +146,7 @@ def ask_alone(http: httpx2.Client, method: str, params: dict[str, Any]) -> Any:
 
 
 @pytest.mark.parametrize("uri", ["cortex://facts/ffffffff", "cortex://nothing/here"])
-def test_the_code_of_a_missing_resource_is_that_of_the_version(http: httpx2.Client, uri: str) -> None:
+def test_missing_resource_error_code_depends_on_the_version(http: httpx2.Client, uri: str) -> None:
     errors = [ask_alone(http, "resources/read", {"uri": uri} | envelope())["error"]]
     for version in VERSIONS:
         named = {"mcp-session-id": begun(http, "", version)}
@@ -157,7 +157,7 @@ def test_the_code_of_a_missing_resource_is_that_of_the_version(http: httpx2.Clie
 
 
 @pytest.mark.parametrize("transport", ["stdio", "proxy", "http"])
-def test_the_newest_version_is_asked_for_its_roots_by_a_result(
+def test_newest_version_requests_roots_through_a_result(
     http: httpx2.Client, shared_node: Node, tmp_path: Path, transport: str
 ) -> None:
     call = {"name": "cortex_store", "arguments": {"content": f"Rooted by {transport}"}} | envelope(roots={})

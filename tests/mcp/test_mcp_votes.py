@@ -1,4 +1,4 @@
-"""Voting over MCP: as the configured agent, with a server's key, and never as somebody whom a model names."""
+"""MCP votes are cast as the configured agent with a server-held key. A model cannot choose the voter."""
 
 import json
 from pathlib import Path
@@ -33,7 +33,7 @@ def test_a_model_votes_as_the_configured_agent(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["agent", "key", "ballot", "sig", "salt"])
-def test_a_model_cannot_say_who_votes_or_with_which_key(tmp_path: Path, name: str) -> None:
+def test_model_cannot_choose_the_voter_or_key(tmp_path: Path, name: str) -> None:
     with connected(tmp_path, CORTEX_AGENT="auditor") as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
         tools = {tool["name"]: tool for tool in client.ask("tools/list")["result"]["tools"]}
@@ -93,7 +93,7 @@ def test_votes_are_a_few_lines_without_hashes(tmp_path: Path) -> None:
         assert len(text.splitlines()) <= 12
 
 
-def test_a_batch_and_what_a_person_said_are_lines_too() -> None:
+def test_batch_and_manual_resolution_are_rendered_as_text() -> None:
     voted = Tally(
         fact=FACT, revision=2, digest="ab" * 32, verdict="verified", resolved=True, consensus_score=2.0, sigma=0.0,
         rule="weighted", since=None, due=None, missing=[],
@@ -122,7 +122,7 @@ def test_a_batch_and_what_a_person_said_are_lines_too() -> None:
     ] == lines
 
 
-def test_the_status_has_lists_in_words(tmp_path: Path) -> None:
+def test_status_renders_lists_as_text(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all") as client:
         client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
         client.call("cortex_verify")
@@ -143,7 +143,7 @@ def test_an_error_names_the_tool_and_a_vote_is_not_called_idempotent(tmp_path: P
     assert not tools["cortex_vote"]["annotations"]["idempotentHint"]
 
 
-def test_a_partial_verification_says_what_was_left_out(tmp_path: Path) -> None:
+def test_partial_verification_lists_skipped_checks(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="trust", CORTEX_AGENT="auditor") as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})
         nothing = client.text("cortex_verify_votes")
@@ -155,7 +155,7 @@ def test_a_partial_verification_says_what_was_left_out(tmp_path: Path) -> None:
     assert part.startswith("Chain valid (1 vote, 0 Merkle roots; not checked: weights, texts).")
 
 
-def test_a_model_is_told_neither_how_to_vouch_for_itself_nor_where_the_admin_key_is(tmp_path: Path) -> None:
+def test_model_sees_no_vouching_hint_or_admin_key_path(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="all", CORTEX_AGENT="auditor") as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})["id"]
         voted = client.result("cortex_vote", {"id": fact, "vote": 1})
@@ -182,7 +182,7 @@ def test_a_model_is_told_neither_how_to_vouch_for_itself_nor_where_the_admin_key
     assert counted["notes"][1].endswith("(custody server: Cortex keeps its key); a person can vouch for it")
 
 
-def test_a_refused_model_is_not_told_which_command_takes_the_admin_key(tmp_path: Path) -> None:
+def test_refusal_does_not_reveal_admin_commands_to_a_model(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_AGENT="auditor") as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})["id"]
         client.call("cortex_vote", {"id": fact, "vote": 1})
@@ -195,7 +195,7 @@ def test_a_refused_model_is_not_told_which_command_takes_the_admin_key(tmp_path:
     assert refused.text.endswith(" was revoked — ask a person: it takes a command that is not for models")
 
 
-def test_a_model_is_not_told_where_the_admin_key_of_another_log_lies(tmp_path: Path) -> None:
+def test_model_does_not_see_the_path_of_another_logs_admin_key(tmp_path: Path) -> None:
     key = tmp_path / "a folder" / "admin.key"
     with Memory(
         tmp_path / "other.db", tmp_path / ".cortex", Clock(times.now()), admin_key=key, embedder_kind="none"
@@ -210,7 +210,7 @@ def test_a_model_is_not_told_where_the_admin_key_of_another_log_lies(tmp_path: P
     assert refused.text.startswith("conflict: admin.key (the file of the admin key) is the admin key of another log")
 
 
-def test_on_the_command_line_and_in_python_the_hints_stay(tmp_path: Path) -> None:
+def test_cli_and_python_still_show_the_hints(tmp_path: Path) -> None:
     with Memory(tmp_path / "memory.db", tmp_path / "home", Clock(), embedder_kind="none") as memory:
         fact = memory.store("Invoices are sent on the 3rd").id
         voted = memory.call(CastVote(id=fact, vote=1))
@@ -223,7 +223,7 @@ def test_on_the_command_line_and_in_python_the_hints_stay(tmp_path: Path) -> Non
     assert voted.notes[1].endswith("; `cortex agent trust tester standard` vouches for it")
 
 
-def test_a_history_has_no_weight_beside_a_withdrawal(tmp_path: Path) -> None:
+def test_history_shows_no_weight_for_a_withdrawal(tmp_path: Path) -> None:
     with connected(tmp_path, CORTEX_MCP_TOOLS="trust", CORTEX_AGENT="auditor") as client:
         fact = client.call("cortex_store", {"content": "Invoices are sent on the 3rd"})["id"]
         client.call("cortex_vote", {"id": fact, "vote": 1})

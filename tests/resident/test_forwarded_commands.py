@@ -132,7 +132,7 @@ def test_only_commands_that_read_and_store_are_forwarded() -> None:
 
 
 @pytest.mark.parametrize("line", EXAMPLES)
-def test_a_command_prints_the_same_json_and_the_same_text_on_a_narrow_terminal(served: Machine, line: str) -> None:
+def test_forwarded_json_and_narrow_terminal_text_match_local(served: Machine, line: str) -> None:
     words = shlex.split(line.format(id=served.fact_id))
 
     forwarded = served.run(*words, "--json")
@@ -172,7 +172,7 @@ def test_the_clients_environment_decides_colour_width_and_encoding(
     assert is_bold == (b"\x1b[1m" in forwarded.out)
 
 
-def test_another_folder_and_database_are_the_clients(served: Machine, tmp_path: Path) -> None:
+def test_clients_folder_and_database_are_used(served: Machine, tmp_path: Path) -> None:
     with served.open(tmp_path / "other.db") as memory:
         memory.store("The other database has this")
     (served.work / "below").mkdir(exist_ok=True)
@@ -230,7 +230,7 @@ def test_standard_input_is_not_lost_when_the_command_is_handed_back(machine: Mac
     assert (False, "From a pipe") == (stored.was_forwarded, stored.read_json()["content"])
 
 
-def test_a_command_that_destroys_still_asks_at_a_terminal(served: Machine) -> None:
+def test_destructive_command_still_prompts_on_a_terminal(served: Machine) -> None:
     outcome = served.run_at_terminal("forget", served.fact_id, typed=b"n\n")
 
     assert (False, True) == (outcome.was_forwarded, b"[y/N]" in outcome.out)
@@ -299,7 +299,7 @@ def test_hooks_answer_the_same(served: Machine) -> None:
         assert FACT.encode() in forwarded.out
 
 
-def test_a_hook_finds_the_resident_process_of_the_home_that_it_is_given(served: Machine, tmp_path: Path) -> None:
+def test_hook_uses_the_resident_process_of_its_home(served: Machine, tmp_path: Path) -> None:
     outcome = served.hook_in_time("SessionStart", f"--home={served.home}", env={"CORTEX_HOME": str(tmp_path)})
 
     assert (True, True) == (outcome.was_forwarded, FACT.encode() in outcome.out)
@@ -326,7 +326,7 @@ def test_a_forwarded_hook_saves_with_the_clients_environment(machine: Machine) -
 
 
 @local_model.needs_model
-def test_the_prompt_hook_matches_by_meaning_also_a_fact_that_was_just_stored(tmp_path: Path) -> None:
+def test_prompt_hook_finds_a_just_stored_fact_semantically(tmp_path: Path) -> None:
     with closing(Machine(tmp_path, model=True)) as machine:
         machine.run_alone("init")
         machine.start_resident()
@@ -350,7 +350,7 @@ def test_a_forwarded_hook_records_the_parent_of_its_client(machine: Machine) -> 
 
 
 @pytest.mark.skipif(not Path("/proc/self").exists(), reason="looks into /proc")
-def test_a_hook_that_was_too_late_does_not_count_its_facts_as_told(machine: Machine) -> None:
+def test_timed_out_hook_does_not_mark_facts_as_shown(machine: Machine) -> None:
     pid = machine.start_resident()
     machine.hook_in_time("SessionStart")
     state = machine.home / "hooks" / "sessions" / f"{ids.uuid8('one')}.json"
@@ -366,7 +366,7 @@ def test_a_hook_that_was_too_late_does_not_count_its_facts_as_told(machine: Mach
     assert b"" == state.read_bytes()
 
 
-def test_a_database_beside_a_workspace_is_created_by_the_client(served: Machine) -> None:
+def test_new_database_is_created_by_the_client(served: Machine) -> None:
     assert not served.run("--db", str(served.home / "new.db"), "store", "In a new file").was_forwarded
 
 

@@ -58,7 +58,7 @@ def was_started(machine: Machine) -> bool:
     return resident.locate_files(machine.home).log.exists()
 
 
-def test_commands_that_start_together_start_one_process_which_status_shows_and_stop_ends(machine: Machine) -> None:
+def test_concurrent_commands_share_one_process_until_stop(machine: Machine) -> None:
     with ThreadPoolExecutor(4) as threads:
         assert [0] * 4 == [each.code for each in threads.map(lambda _: machine.run("list"), range(4))]
     pid = wait_until(machine.find_pid)
@@ -101,7 +101,7 @@ def test_a_hook_starts_it_without_waiting(machine: Machine) -> None:
     ],
     ids=["off", "CI", "edge mode"],
 )
-def test_it_is_neither_started_nor_used_where_it_is_off(machine: Machine, env: dict[str, str | None]) -> None:
+def test_it_is_neither_started_nor_used_when_disabled(machine: Machine, env: dict[str, str | None]) -> None:
     assert (0, False) == (machine.run("list", env=env).code, was_started(machine))
 
     machine.start_resident()
@@ -141,7 +141,7 @@ def test_the_next_command_replaces_a_process_that_was_killed(machine: Machine) -
         wait_until(lambda pid=pid: is_gone(pid))
 
 
-def test_a_shell_with_limits_starts_no_process_and_a_slow_one_is_replaced(machine: Machine) -> None:
+def test_limited_shell_starts_no_process_and_a_slow_one_is_replaced(machine: Machine) -> None:
     limited = "import resource; resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 30, 1 << 30))"
     assert (0, False) == (machine.run("list", env={"BEFORE": limited}).code, was_started(machine))
     machine.run("list", env={"BEFORE": "os.nice(1)"})
@@ -268,7 +268,7 @@ def test_an_upgrade_never_gets_an_answer_from_old_code(machine: Machine, tmp_pat
     assert "99.0.0.1" == machine.run("status", "--json").read_json()["version"]
 
 
-def test_a_client_in_another_time_zone_runs_its_own_command_and_then_gets_a_process(machine: Machine) -> None:
+def test_client_in_another_time_zone_runs_locally_at_first(machine: Machine) -> None:
     machine.start_resident()
     env = {"TZ": "XXX-13"}
 
@@ -324,7 +324,7 @@ def test_it_does_not_work_for_a_client_in_a_sandbox(machine: Machine, sandbox: s
     assert (True, ["Stored once", FACT]) == (outcome.out.startswith(b"stored"), machine.list_contents())
 
 
-def test_its_socket_is_in_a_private_folder_and_its_environment_has_no_setting(machine: Machine) -> None:
+def test_socket_is_private_and_environment_has_no_settings(machine: Machine) -> None:
     machine.environ["CORTEX_BACKUP_PASSPHRASE"] = "only for this client"
     pid = machine.start_resident()
 
@@ -336,7 +336,7 @@ def test_its_socket_is_in_a_private_folder_and_its_environment_has_no_setting(ma
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reaches the socket through /proc")
-def test_another_user_gets_no_greeting_even_if_the_permissions_are_opened(machine: Machine) -> None:
+def test_other_user_is_refused_even_with_open_permissions(machine: Machine) -> None:
     if os.geteuid() != 0:
         skip_for_privilege("acting as another user needs root")
     machine.start_resident()

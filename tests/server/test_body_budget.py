@@ -1,4 +1,4 @@
-"""Large bodies that come at the same time do not fill the memory of a node."""
+"""Concurrent large request bodies cannot exhaust the server's memory."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -13,7 +13,7 @@ from web import Web
 LARGE = b'{"query": "' + b"a" * limits.HTTP_BLOCK_BYTES
 
 
-def test_large_bodies_take_turns_and_small_ones_always_come_in(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_bodies_queue_without_blocking_small_ones(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(body_budget, "HTTP_ARRIVING_BYTES_MAX", limits.HTTP_BLOCK_BYTES)
     web = Web(memory)
 

@@ -1,4 +1,4 @@
-"""What was asked most is ready after a start, and nothing of it outlives a fact that was forgotten."""
+"""Frequent queries are cached at start-up, and forgetting a fact deletes the saved queries."""
 
 import json
 from typing import Any
@@ -24,7 +24,7 @@ def kept(memory: Memory) -> list[Any]:
         connection.close()
 
 
-def test_answers_to_what_was_asked_most_are_ready_after_a_start(memory: Memory) -> None:
+def test_frequent_queries_are_cached_at_startup(memory: Memory) -> None:
     memory.store("a red boat")
     asked(memory, SearchFacts(query="red"), SearchFacts(query="red", project="home"), Recall())
     memory.call(SearchFacts(query="asked once"))
@@ -38,7 +38,7 @@ def test_answers_to_what_was_asked_most_are_ready_after_a_start(memory: Memory) 
         assert 1 == len(found.hits)
 
 
-def test_what_another_version_wrote_is_passed_over(memory: Memory) -> None:
+def test_entries_from_another_version_are_skipped(memory: Memory) -> None:
     connection = memory.sql()
     for text in (
         "junk",
@@ -52,7 +52,7 @@ def test_what_another_version_wrote_is_passed_over(memory: Memory) -> None:
     assert 1 == memory._runner.run(cache_warmup.warm_cache(memory.app))
 
 
-def test_forgetting_deletes_the_questions_and_no_process_writes_them_again(memory: Memory) -> None:
+def test_forget_permanently_deletes_saved_queries(memory: Memory) -> None:
     fact = memory.store("a red boat")
     with memory.reopen() as other:
         for each in (memory, other):

@@ -1,4 +1,4 @@
-"""Clients that are slow, long-winded or many, on a real socket."""
+"""Slow clients, oversized requests and too many clients, on a real socket."""
 
 import asyncio
 import signal
@@ -100,12 +100,12 @@ def _impatient(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("_impatient")
 @pytest.mark.parametrize("sent", [b"", b"GET / HTTP/1.1\r\nhost: loc", HEAD + b"content-length: 9\r\n\r\n1234"])
-def test_a_client_that_never_finishes_its_request_is_let_go(sent: bytes) -> None:
+def test_unfinished_request_times_out(sent: bytes) -> None:
     assert b"" == ended(sends(sent))
 
 
 @pytest.mark.usefixtures("_impatient")
-def test_a_client_that_sends_a_byte_at_a_time_gets_no_longer() -> None:
+def test_trickling_bytes_does_not_extend_the_timeout() -> None:
     async def talk(streams: Streams) -> None:
         for byte in HEAD * 1_000:
             streams[1].write(bytes([byte]))
@@ -117,7 +117,7 @@ def test_a_client_that_sends_a_byte_at_a_time_gets_no_longer() -> None:
 
 
 @pytest.mark.usefixtures("_impatient")
-def test_a_websocket_with_half_a_large_message_is_let_go_and_a_quiet_one_stays() -> None:
+def test_websocket_times_out_mid_message_but_not_when_idle() -> None:
     upgrade = b"connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
     opening = GET[:-2] + upgrade + b"sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
     ping = b"\x89\x80" + bytes(4)
@@ -140,7 +140,7 @@ def test_a_websocket_with_half_a_large_message_is_let_go_and_a_quiet_one_stays()
 
 
 @pytest.mark.usefixtures("_impatient")
-def test_a_client_that_does_not_take_its_answer_is_let_go() -> None:
+def test_client_that_does_not_read_is_disconnected() -> None:
     async def run() -> None:
         given_up = asyncio.Event()
 
@@ -170,7 +170,7 @@ def test_a_client_that_does_not_take_its_answer_is_let_go() -> None:
     ],
     ids=["line", "address", "lines", "trailers"],
 )
-def test_a_head_without_end_is_refused_while_it_comes(sent: bytes) -> None:
+def test_endless_headers_are_refused_early(sent: bytes) -> None:
     assert ended(sends(sent)).startswith(b"HTTP/1.1 431")
 
 
@@ -185,14 +185,14 @@ def test_a_head_without_end_is_refused_while_it_comes(sent: bytes) -> None:
         b"content-length : 4\r\n",
     ],
 )
-def test_a_length_that_two_readers_could_take_differently_is_refused(lines: bytes) -> None:
+def test_ambiguous_content_length_is_refused(lines: bytes) -> None:
     got = ended(sends(HEAD, lines, b"\r\nabcd", GET))
 
     assert got.startswith(b"HTTP/1.1 400")
     assert 1 == got.count(b"HTTP/1.1")
 
 
-def test_one_client_too_many_is_told_at_once() -> None:
+def test_connection_over_the_limit_is_refused_immediately() -> None:
     async def run() -> list[bytes]:
         async with serving(echo, serve_connections=2) as connect:
             clients = [await connect() for _ in range(3)]
@@ -217,7 +217,7 @@ def test_one_client_too_many_is_told_at_once() -> None:
 
 
 @pytest.mark.parametrize("asked", [b"", GET])
-def test_clients_that_ask_for_nothing_keep_nobody_out(asked: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idle_connections_do_not_block_new_clients(asked: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "HTTP_CLIENT_SECONDS", 3_600)
     monkeypatch.setattr(http1, "HTTP_QUIET_SECONDS", 0)
 
@@ -240,13 +240,13 @@ def test_clients_that_ask_for_nothing_keep_nobody_out(asked: bytes, monkeypatch:
     assert asyncio.run(run()).startswith(b"HTTP/1.1 200")
 
 
-def test_who_sends_too_much_still_reads_why_it_was_refused() -> None:
+def test_oversized_request_still_receives_its_error() -> None:
     got = ended(sends(HEAD, b"content-length: 40000000\r\n\r\n", b"a" * 40_000_000), deaf)
 
     assert got.startswith(b"HTTP/1.1 413")
 
 
-def test_requests_in_a_row_are_answered_whole_and_in_order() -> None:
+def test_pipelined_requests_are_answered_in_order() -> None:
     bodies = [HEAD + b"content-length: %d\r\n\r\n" % size + b"a" * size for size in (1, 2, 3)]
 
     got = ended(sends(*bodies, GET.replace(b"\r\n\r\n", b"\r\nconnection: close\r\n\r\n")))
@@ -254,7 +254,7 @@ def test_requests_in_a_row_are_answered_whole_and_in_order() -> None:
     assert [b"1", b"2", b"3", b"0"] == [part[:1] for part in got.split(b"\r\n\r\n")[1:]]
 
 
-def test_what_is_read_for_a_client_that_left_ends(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_read_is_interrupted_when_the_client_disconnects(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     web, began = Web(memory), threading.Event()
     endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
     read = Database.read

@@ -1,4 +1,4 @@
-"""Health: told to everybody, at once, and without a word that is private."""
+"""The health endpoint is public, responds immediately, and reveals nothing private."""
 
 import threading
 from pathlib import Path
@@ -47,7 +47,7 @@ def test_health_answers_while_every_reader_is_busy(node: Watched) -> None:
     assert (200, 0) == (answer.status_code, meanwhile)
 
 
-def test_a_file_that_is_gone_is_told_with_503(node: Watched) -> None:
+def test_missing_database_returns_503(node: Watched) -> None:
     kept = node.memory.path.rename(node.memory.path.with_suffix(".moved"))
 
     answer, alive = node.get("/health"), node.get("/health/live")
@@ -57,7 +57,7 @@ def test_a_file_that_is_gone_is_told_with_503(node: Watched) -> None:
     assert 200 == alive.status_code
 
 
-def test_what_a_verification_found_is_told_and_requests_are_answered(memory: Memory) -> None:
+def test_failed_verification_degrades_health_but_not_requests(memory: Memory) -> None:
     memory.store("one")
     memory.call(VerifyLedger())
     before = memory.call(ReadHealth()).checks[1]

@@ -1,4 +1,4 @@
-"""`/metrics`: who may read them, and that they count what happened."""
+"""Access to `/metrics`, and the accuracy of its counters."""
 
 import re
 
@@ -48,7 +48,7 @@ def test_requests_are_counted_by_template_and_errors_by_kind(node: Watched) -> N
     assert 1 == after["cortex_requests_in_flight[]"]
 
 
-def test_operations_are_counted_by_face_and_result(node: Watched) -> None:
+def test_operations_are_counted_by_interface_and_result(node: Watched) -> None:
     before = figures(node)
 
     node.memory.store("one")
@@ -71,7 +71,7 @@ def test_a_commit_is_counted_with_its_operations(node: Watched) -> None:
     assert after["process_resident_memory_bytes[]"] > 1 << 20
 
 
-def test_the_last_verification_is_told_whichever_process_made_it(node: Watched) -> None:
+def test_last_verification_by_any_process_is_exported(node: Watched) -> None:
     node.memory.store("one")
     node.memory.call(VerifyLedger())
     metrics.LAST_VERIFICATION.clear()
@@ -80,7 +80,7 @@ def test_the_last_verification_is_told_whichever_process_made_it(node: Watched) 
 
 
 @pytest.mark.parametrize("header", ["x-forwarded-for", "forwarded", "via"])
-def test_beyond_this_machine_metrics_need_a_key(node: Watched, header: str) -> None:
+def test_remote_access_to_metrics_needs_a_key(node: Watched, header: str) -> None:
     key = node.key(name="prometheus", scopes=["read"])
     limited = node.key(name="billing", scopes=["admin"], projects=["billing"])
 
@@ -90,7 +90,7 @@ def test_beyond_this_machine_metrics_need_a_key(node: Watched, header: str) -> N
     assert 403 == node.get("/metrics", client=ELSEWHERE, headers=limited).status_code
 
 
-def test_a_metric_has_no_more_series_than_it_may(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_series_per_metric_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(metrics, "METRIC_SERIES_MAX", 2)
     metric = metrics.Metric("cortex_tried_total", "counter", "Tried.", ("who",), metrics.MetricValue)
 
@@ -100,7 +100,7 @@ def test_a_metric_has_no_more_series_than_it_may(monkeypatch: pytest.MonkeyPatch
     assert {("a",): 1, ("b",): 1, ("other",): 2} == {labels: series.value for labels, series in metric.series.items()}
 
 
-def test_no_label_holds_what_a_client_sent(node: Watched) -> None:
+def test_labels_contain_no_client_input(node: Watched) -> None:
     for path in ("/v1/facts/0a1b2c3d", "/secret-project/x", "/v1/search?query=treasure"):
         node.get(path, headers={"cortex-project": "secret-project"})
 

@@ -1,4 +1,4 @@
-"""The dashboard and the alerts that are shipped: they ask for what a node tells."""
+"""The shipped dashboard and alerts use only metrics that the server exports."""
 
 import json
 import re
@@ -42,7 +42,7 @@ def asked(expressions: Iterator[str]) -> dict[str, set[str]]:
 
 
 @pytest.mark.parametrize("source", [alerts, panels])
-def test_every_metric_that_is_asked_for_is_told_by_a_node(node: Watched, source: type[Iterator[str]]) -> None:
+def test_every_queried_metric_is_exported(node: Watched, source: type[Iterator[str]]) -> None:
     told = {family.name for family in text_string_to_metric_families(node.get("/metrics").text)}
 
     metrics = {re.sub("_(total|bucket|sum|count)$", "", name): labels for name, labels in asked(source()).items()}
@@ -52,7 +52,7 @@ def test_every_metric_that_is_asked_for_is_told_by_a_node(node: Watched, source:
 
 
 @pytest.mark.parametrize("source", [alerts, panels])
-def test_every_label_that_is_asked_for_is_one_of_its_metric(source: type[Iterator[str]]) -> None:
+def test_every_queried_label_belongs_to_its_metric(source: type[Iterator[str]]) -> None:
     declared = {name.removesuffix("_total"): set(metric.label_names) for name, metric in metrics.METRICS.items()}
 
     for name, labels in asked(source()).items():
@@ -60,7 +60,7 @@ def test_every_label_that_is_asked_for_is_one_of_its_metric(source: type[Iterato
         assert set() == labels - ADDED - known, name
 
 
-def test_recorded_shares_are_those_that_alerts_compare() -> None:
+def test_recording_rules_match_those_used_by_alerts() -> None:
     text = (FILES / "alerts.yml").read_text()
     recorded = set(re.findall(r"record: (\S+)", text))
 

@@ -1,4 +1,4 @@
-"""What is counted of requests that do not end as they should, and of WebSockets."""
+"""Metrics for aborted requests and WebSockets."""
 
 import asyncio
 from typing import Any
@@ -37,14 +37,14 @@ def counted(route: str) -> dict[tuple[str, ...], float]:
 START: dict[str, Any] = {"type": "http.response.start", "status": 200, "headers": ()}
 
 
-def test_an_answer_that_is_kept_is_not_changed_by_its_request_id() -> None:
+def test_request_id_does_not_modify_a_cached_response() -> None:
     first, second = ask("http", "/kept", START), ask("http", "/kept", START)
 
     assert () == START["headers"]
     assert first[0]["headers"] != second[0]["headers"]
 
 
-def test_an_answer_that_breaks_off_is_a_fault_and_a_client_that_leaves_is_none() -> None:
+def test_aborted_response_is_an_error_but_a_disconnect_is_not() -> None:
     with pytest.raises(ValueError, match="broke"):
         ask("http", "/broken", START, error=ValueError("broke"))
     ask("http", "/left", error=ClientDisconnect())

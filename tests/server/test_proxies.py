@@ -1,4 +1,4 @@
-"""Requests that come through a proxy which ends TLS: for whom it asks, and whether that can be made up."""
+"""Requests through a TLS-terminating proxy: the client address, and attempts to forge it."""
 
 from collections.abc import Callable
 
@@ -34,7 +34,7 @@ def test_wrong_keys_count_for_the_client_behind_the_proxy(node: Watched) -> None
     assert 401 == enter(node, PROXY, "198.51.100.8").status_code
 
 
-def test_a_stranger_is_not_believed(node: Watched) -> None:
+def test_forwarded_headers_from_an_untrusted_peer_are_ignored(node: Watched) -> None:
     answers = [
         enter(node, STRANGER, f"198.51.100.{number}").status_code for number in range(sessions.LOGINS_FAILED_MAX + 1)
     ]
@@ -42,7 +42,7 @@ def test_a_stranger_is_not_believed(node: Watched) -> None:
     assert [401] * sessions.LOGINS_FAILED_MAX + [429] == answers
 
 
-def test_the_cookie_is_for_tls_alone_where_the_proxy_was_asked_over_it(node: Watched) -> None:
+def test_cookie_is_secure_if_the_proxy_received_https(node: Watched) -> None:
     key = node.memory.call(CreateKey(name="reader", scopes=["read"])).secret
 
     behind, direct = (enter(node, client, "198.51.100.7", key).headers["set-cookie"] for client in (PROXY, STRANGER))
@@ -52,7 +52,7 @@ def test_the_cookie_is_for_tls_alone_where_the_proxy_was_asked_over_it(node: Wat
     assert "; Secure" not in direct
 
 
-def test_nobody_is_believed_unless_that_is_set(opening: Callable[..., Memory]) -> None:
+def test_no_proxy_is_trusted_by_default(opening: Callable[..., Memory]) -> None:
     node = Watched(opening(embedder_kind="none"))
 
     answers = [

@@ -1,4 +1,4 @@
-"""What a node logs of requests, and what it never does."""
+"""The request log: its contents, and what it must never contain."""
 
 import logging
 from collections.abc import Callable
@@ -28,7 +28,7 @@ def test_a_request_has_one_line_with_its_route_and_never_its_path(node: Watched,
     assert key["authorization"].removeprefix("Bearer ") not in log.stream.getvalue()
 
 
-def test_a_client_may_name_its_request(node: Watched) -> None:
+def test_client_may_set_the_request_id(node: Watched) -> None:
     assert "deploy-7/step:2" == node.get("/health", headers={"x-request-id": "deploy-7/step:2"}).headers["x-request-id"]
 
 
@@ -53,7 +53,7 @@ def test_hostile_requests_cannot_forge_lines(node: Watched, logging_as: Logging,
 
 @given(st.text())
 @pytest.mark.parametrize("form", ["text", "json"])
-def test_whatever_is_logged_stays_on_its_line(form: str, text: str) -> None:
+def test_log_entry_is_always_one_line(form: str, text: str) -> None:
     log = Log(form, "info")
 
     logging.getLogger("cortex.test").warning("said %s", text, extra={"value": text})
@@ -62,7 +62,7 @@ def test_whatever_is_logged_stays_on_its_line(form: str, text: str) -> None:
     assert line.replace("\x7f", "").isprintable()
 
 
-def test_a_traceback_stands_below_its_line_and_bears_the_request(node: Watched, logging_as: Logging) -> None:
+def test_traceback_is_indented_and_has_the_request_id(node: Watched, logging_as: Logging) -> None:
     log = logging_as("text")
     node.site._site._site._parts["health"] = failing
 
@@ -83,7 +83,7 @@ async def failing(scope: object, receive: object, send: object) -> None:
         raise
 
 
-def test_a_busy_node_lists_some_requests_and_counts_the_others(node: Watched, logging_as: Logging) -> None:
+def test_busy_server_logs_some_requests_and_counts_the_rest(node: Watched, logging_as: Logging) -> None:
     log = logging_as()
 
     for _ in range(access_log.ACCESS_LINES_PER_SECOND + 3):
@@ -98,7 +98,7 @@ def test_a_busy_node_lists_some_requests_and_counts_the_others(node: Watched, lo
     assert "request" not in lines[-1]
 
 
-def test_at_the_level_error_only_what_failed_here_is_logged(node: Watched, logging_as: Logging) -> None:
+def test_error_level_logs_only_server_errors(node: Watched, logging_as: Logging) -> None:
     log = logging_as(level="error")
 
     node.get("/health/none")

@@ -1,4 +1,4 @@
-"""Traces: from a request down to SQLite, for whoever asks for them, and nothing of them for everybody else."""
+"""Opt-in traces from a request down to SQLite. Nothing is imported while tracing is off."""
 
 import subprocess
 import sys
@@ -45,7 +45,7 @@ def traced(opening: Callable[..., Memory]) -> Iterator[Traced]:
         yield Traced(Watched(memory, wrap), kept)
 
 
-def test_a_search_is_one_trace_that_goes_on_with_the_callers(traced: Traced) -> None:
+def test_search_continues_the_callers_trace(traced: Traced) -> None:
     key = traced.node.key(name="reader", scopes=["read"])
 
     answer = traced.node.get("/v1/search", params={"query": "treasure"}, headers={**key, "traceparent": PARENT})
@@ -70,7 +70,7 @@ def test_a_commit_belongs_to_every_write_in_it(traced: Traced) -> None:
     assert spans["database.commit"].attributes["operations"] >= 1  # type: ignore[index, operator]
 
 
-def test_an_error_is_told_by_its_kind_alone(traced: Traced) -> None:
+def test_span_records_only_the_error_kind(traced: Traced) -> None:
     key = traced.node.key(name="reader", scopes=["read"])
 
     traced.node.get("/v1/facts/ffffffff", headers=key)
@@ -81,7 +81,7 @@ def test_an_error_is_told_by_its_kind_alone(traced: Traced) -> None:
     assert 404 == spans["GET /v1/facts/{id}"].attributes["http.response.status_code"]  # type: ignore[index]
 
 
-def test_what_a_process_does_by_itself_is_no_trace(traced: Traced) -> None:
+def test_background_work_is_not_traced(traced: Traced) -> None:
     traced.node.memory.call(StoreFact(content="one"))
 
     assert {} == traced.spans()

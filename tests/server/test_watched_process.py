@@ -1,4 +1,4 @@
-"""`cortex serve` as it runs for others: what it writes, and what it sends."""
+"""The logs and traces of a real `cortex serve` process."""
 
 import http.server
 import json
@@ -32,7 +32,7 @@ def collecting(received: list[bytes]) -> Iterator[str]:
         server.shutdown()
 
 
-def test_a_node_logs_as_json_and_sends_its_traces_where_the_variables_say(tmp_path: Path) -> None:
+def test_server_logs_json_and_exports_traces_as_configured(tmp_path: Path) -> None:
     received: list[bytes] = []
     with collecting(received) as collector:
         environment = {

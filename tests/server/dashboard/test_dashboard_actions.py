@@ -127,7 +127,7 @@ def test_an_edit_of_a_removed_fact_gives_the_text_back(
 
 
 @pytest.mark.parametrize(("path", "field"), [("/facts", "content"), ("/facts/1", "reason"), ("/review", "content")])
-def test_a_form_sent_after_the_session_ended_gives_the_text_back(visitor: Visitor, path: str, field: str) -> None:
+def test_form_sent_after_session_expiry_preserves_its_text(visitor: Visitor, path: str, field: str) -> None:
     visitor.post("/logout")
     form = {"action": "add", field: "A long </textarea><b>draft"}
 
@@ -141,7 +141,7 @@ def test_a_form_sent_after_the_session_ended_gives_the_text_back(visitor: Visito
     assert [] == visitor.memory.call(r.ListFacts()).facts
 
 
-def test_a_write_key_neither_resolves_nor_removes_in_bulk_nor_leaves_its_projects(memory: Memory) -> None:
+def test_write_key_cannot_resolve_bulk_remove_or_use_other_projects(memory: Memory) -> None:
     facts = [memory.store(text) for text in ("Ash", "Birch")]
     foreign = memory.store("Cedar", project="other")
     visitor = Visitor(memory).enter(scopes=["write"], projects=["work"])
@@ -159,7 +159,7 @@ def test_a_write_key_neither_resolves_nor_removes_in_bulk_nor_leaves_its_project
     assert 3 == len(memory.call(r.ListFacts(all_projects=True)).facts)
 
 
-def test_a_form_from_another_page_changes_nothing(memory: Memory, visitor: Visitor) -> None:
+def test_cross_origin_form_changes_nothing(memory: Memory, visitor: Visitor) -> None:
     fact = memory.store("Parcels take nine days")
     form = {"action": "retract", "revision": "1", "confirmed": "1", f"fact:{fact.id}": "1"}
 
@@ -176,7 +176,7 @@ def test_a_notice_is_shown_once_and_only_to_its_key(memory: Memory, visitor: Vis
     assert "Call us" not in visitor.get("/facts?done=Call+us").text
 
 
-def test_the_review_refuses_bad_addresses_and_forms_and_keeps_a_refused_text(memory: Memory, visitor: Visitor) -> None:
+def test_review_refuses_bad_input_and_preserves_the_text(memory: Memory, visitor: Visitor) -> None:
     memory.store("Parcels to Malta take nine days")
     (item,) = memory.call(r.ListReview()).items
 

@@ -1,4 +1,4 @@
-"""The dashboard in a real browser, from a real node: what people do with it, by mouse, by keyboard and on a phone."""
+"""The dashboard in a real browser with a real server: mouse, keyboard and phone use."""
 
 import re
 import shutil
@@ -141,7 +141,7 @@ def test_a_read_only_key_sees_markup_on_the_overview_as_text(opened_page: Reader
     expect(page.get_by_role("link", name="Keys")).to_have_count(0)
 
 
-def test_signing_out_leads_to_the_entrance_and_back_is_no_way_in(opened_page: Reader) -> None:
+def test_signing_out_shows_login_and_back_does_not_sign_in(opened_page: Reader) -> None:
     page = opened_page.page
     page.context.clear_cookies()  # the session of the other tests goes on
     opened_page.enter()
@@ -153,13 +153,13 @@ def test_signing_out_leads_to_the_entrance_and_back_is_no_way_in(opened_page: Re
     expect(page.get_by_label("API key")).to_be_visible()
 
 
-def test_the_overview_shows_what_was_stored_since(opened_page: Reader) -> None:
+def test_overview_shows_newly_stored_facts(opened_page: Reader) -> None:
     opened_page.node.store("Parcels to Malta take nine days")
 
     expect(opened_page.page.locator("#recent").get_by_text("Parcels to Malta take nine days")).to_be_visible()
 
 
-def test_a_slider_leads_back_to_what_was_true_then(opened_page: Reader) -> None:
+def test_time_slider_shows_past_facts(opened_page: Reader) -> None:
     node, page = opened_page.node, opened_page.page
     node.store("Returns are free for 14 days", key="returns", valid_from="2025-01-10T00:00:00Z")
     node.store("Returns are free for 30 days", key="returns", valid_from="2026-01-10T00:00:00Z")
@@ -180,7 +180,7 @@ def test_a_slider_leads_back_to_what_was_true_then(opened_page: Reader) -> None:
     expect(page.locator("#results")).to_contain_text("14 days")
 
 
-def test_the_graph_is_a_picture_that_the_keyboard_reaches(opened_page: Reader) -> None:
+def test_graph_is_keyboard_accessible(opened_page: Reader) -> None:
     node, page = opened_page.node, opened_page.page
     for subject, predicate, thing in (("Shop", "uses", "Stripe"), ("Ann Lee", "owns", "Shop"), ("Shop", "uses", "<b>")):
         node.ask("POST", "/v1/graph/relations", subject=subject, predicate=predicate, object=thing, project="shop")
@@ -224,7 +224,7 @@ def test_the_graph_is_dragged_by_the_mouse_also_from_an_entity(opened_page: Read
 
 
 @pytest.mark.parametrize("opened_page", [{"viewport": {"width": 360, "height": 740}}], indirect=True)
-def test_every_page_fits_a_phone_and_names_what_can_be_used(opened_page: Reader) -> None:
+def test_every_page_fits_a_phone_and_labels_its_controls(opened_page: Reader) -> None:
     page = opened_page.page
     fact = opened_page.node.store("A" * 300 + " " + "word " * 200, tags=["t" * 100], key="k" * 300)
     unnamed = """[...document.querySelectorAll('button, a[href], input:not([type=hidden]), select')]
@@ -251,7 +251,7 @@ def test_every_page_fits_a_phone_and_names_what_can_be_used(opened_page: Reader)
         assert 1 == page.locator("h1").count(), path
 
 
-def test_the_colours_that_were_chosen_stay(opened_page: Reader) -> None:
+def test_chosen_theme_persists(opened_page: Reader) -> None:
     page = opened_page.page
     colour = "getComputedStyle(document.body).backgroundColor"
     light = page.evaluate(colour)
@@ -278,7 +278,7 @@ def test_everything_can_be_read_without_scripts(opened_page: Reader) -> None:
     expect(opened_page.page.get_by_role("slider")).to_have_count(0)
 
 
-def test_a_first_tab_leads_past_the_menu(opened_page: Reader) -> None:
+def test_first_tab_skips_the_menu(opened_page: Reader) -> None:
     page = opened_page.page
 
     page.keyboard.press("Tab")
@@ -287,7 +287,7 @@ def test_a_first_tab_leads_past_the_menu(opened_page: Reader) -> None:
     assert "main" == page.evaluate("document.activeElement.id")
 
 
-def test_a_fact_that_was_changed_in_the_file_is_found_and_said_in_red(opened_page: Reader) -> None:
+def test_tampered_fact_is_reported_in_red(opened_page: Reader) -> None:
     node, page = opened_page.node, opened_page.page
     fact = node.store("The safe holds 900 euros")
     opened_page.go("/ledger")

@@ -1,4 +1,4 @@
-"""The geometry of charts, and the figures that they are drawn from."""
+"""Chart geometry, and the statistics behind the charts."""
 
 from itertools import pairwise
 
@@ -16,7 +16,7 @@ MOMENTS = st.datetimes(timezones=st.just(times.parse(times.LAST).tzinfo)).map(ti
 
 
 @given(st.lists(MOMENTS, min_size=1, max_size=5), st.sampled_from([0.0, 0.02]))
-def test_any_stretch_of_time_has_a_few_round_marks_in_order(moments: list[str], margin: float) -> None:
+def test_any_time_range_has_a_few_ordered_round_ticks(moments: list[str], margin: float) -> None:
     scale = TimeScale.over(moments, margin=margin)
 
     ticks = scale.ticks()
@@ -28,7 +28,7 @@ def test_any_stretch_of_time_has_a_few_round_marks_in_order(moments: list[str], 
     assert sorted(places) == places
 
 
-def test_the_course_of_a_single_day_is_level() -> None:
+def test_single_day_series_is_flat() -> None:
     day = Milestone(
         at="2026-03-01T09:00:00.000000Z", level="untrusted", reputation=0.25, weight=0.0, agreed=0, disagreed=0
     )
@@ -38,12 +38,12 @@ def test_the_course_of_a_single_day_is_level() -> None:
     assert "M0 75.0L50.0 75.0L100 75.0" == drawn.path
 
 
-def test_a_line_needs_two_values_and_rests_on_the_ground() -> None:
+def test_line_needs_two_values_and_has_a_zero_baseline() -> None:
     assert "" == line([3.0])
     assert "M0.00 100.00L100.00 4.00" == line([0.0, 3.0])
 
 
-def test_the_samples_tell_how_fast_requests_were_answered_and_what_was_stored(memory: Memory) -> None:
+def test_samples_record_latency_and_writes(memory: Memory) -> None:
     load = LoadSampler(memory.app.context.database)
     load.look()
     for seconds in (0.002, 0.002, 0.002, 0.2):

@@ -35,7 +35,7 @@ def test_a_single_node_says_how_to_get_a_cluster_and_a_hub(visitor: Visitor) -> 
     assert "no open conflicts" in visitor.get("/conflicts").text
 
 
-def test_what_members_say_of_themselves_stays_text(memory: Memory, visitor: Visitor) -> None:
+def test_member_supplied_text_is_escaped(memory: Memory, visitor: Visitor) -> None:
     with closing(apsw.Connection(str(memory.app.context.settings.db))) as connection:
         connection.set_busy_timeout(60_000)
         connection.execute("INSERT INTO cluster_nodes (node, url, region) VALUES ('node2', ?1, ?1)", (MARKUP,))
@@ -61,7 +61,7 @@ def test_a_device_shows_its_hub_and_not_the_key(memory: Memory, visitor: Visitor
 
 
 @pytest.mark.parametrize(("keep", "content"), [("kept", "On Friday"), ("other", MARKUP)])
-def test_a_conflict_shows_both_texts_and_a_button_settles_it_everywhere(pair: Pair, keep: str, content: str) -> None:
+def test_conflict_shows_both_texts_and_is_resolved_everywhere(pair: Pair, keep: str, content: str) -> None:
     fact = collide(pair, [MARKUP], ["On Friday"])
     visitor = Visitor(pair[0]).enter(scopes=["write"])
     page = Elements(visitor.get("/conflicts").text)
@@ -98,7 +98,7 @@ def test_a_choice_on_an_outdated_page_replaces_nothing(pair: Pair) -> None:
     assert "On Sunday" == pair[0].call(r.ShowFact(id=fact)).content
 
 
-def test_settling_takes_a_key_that_may_write_there_and_a_form_of_ours(pair: Pair) -> None:
+def test_resolving_requires_write_access_and_same_origin(pair: Pair) -> None:
     collide(pair, ["On Monday"], [None])
     admin = Visitor(pair[0]).enter()
     reader = Visitor(pair[0]).enter(name="reader", scopes=["read"])

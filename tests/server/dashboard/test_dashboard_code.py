@@ -59,7 +59,7 @@ def test_the_next_briefing_marks_a_fact_whose_code_changed(shop: Repository, vis
     assert "stale" in visitor.get("/").text.partition('id="briefing"')[2].partition("</pre>")[0]
 
 
-def test_every_link_leads_to_a_page_on_which_code_stays_text(shop: Repository, visitor: Visitor) -> None:
+def test_code_is_escaped_on_every_linked_page(shop: Repository, visitor: Visitor) -> None:
     start_conflict(shop, visitor.memory, f"2  # {MARKUP}")
     odd_files = {"C#/a & 100%.py": f"def f():\n    '{MARKUP}'\n    f()\n", "empty.py": "", "broken.py": "def ("}
     shop.write({**odd_files, "logo.png": b"\0\xff", "binary.py": b"\0\xff", "docs/a.md": "# A: b\n", ".env": "A=1\n"})
@@ -77,7 +77,7 @@ def test_every_link_leads_to_a_page_on_which_code_stays_text(shop: Repository, v
     assert {"unit", "file", "history", "merge"} <= {address.split("?")[0].split("/")[-1] for address in addresses}
 
 
-def test_a_unit_has_its_callers_and_facts_in_the_chosen_tree(shop: Repository, visitor: Visitor) -> None:
+def test_symbol_page_shows_callers_and_facts_of_the_chosen_tree(shop: Repository, visitor: Visitor) -> None:
     fact = visitor.memory.call(r.StoreFact(content="The fee is one cent.", at=["shop/pay.py:charge"]), folder=shop.root)
     shop.write({"shop/pay.py": PAY.replace("1", "5") + "\n\ndef refund():\n    charge(-1)\n"})
 
@@ -198,7 +198,7 @@ def test_a_key_for_another_project_sees_no_workspace(shop: Repository, memory: M
     assert 404 == stranger.get("/code/shop/file?path=shop/pay.py").status_code
 
 
-def test_junk_in_an_address_is_the_visitors_error(shop: Repository, visitor: Visitor) -> None:
+def test_junk_in_a_url_is_a_client_error(shop: Repository, visitor: Visitor) -> None:
     pages = ("nothing", "unit", "file?path=../x", "file?line=x", "folder?offset=-1", "history?path=shop", "merge")
 
     assert [] == [page for page in pages if not visitor.get(f"/code/shop/{page}").is_client_error]
@@ -212,7 +212,7 @@ def test_the_other_pages_import_no_code_memory() -> None:
     assert "[]" == subprocess.check_output([sys.executable, "-c", program], text=True).strip()
 
 
-def test_a_crowded_picture_counts_what_it_leaves_out_and_no_boxes_overlap() -> None:
+def test_crowded_graph_counts_omitted_nodes_and_has_no_overlap() -> None:
     leaf = PictureNode("x" * 200, "", "")
     branches = [PictureNode("branch", "", "", further=[leaf] * count) for count in range(30)]
 

@@ -1,4 +1,4 @@
-"""The palette: what stands on what can be read by everybody (WCAG 2.2, level AA)."""
+"""The palette has enough contrast for WCAG 2.2, level AA."""
 
 import re
 
@@ -39,7 +39,7 @@ def contrast(one: str, other: str) -> float:
 
 
 @pytest.mark.parametrize("name", list(palettes()))
-def test_every_text_can_be_read_on_what_it_stands_on(name: str) -> None:
+def test_every_text_colour_contrasts_with_its_background(name: str) -> None:
     colours = palettes()[name]
 
     low = {

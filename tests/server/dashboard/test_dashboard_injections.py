@@ -1,4 +1,4 @@
-"""What facts hide from people is written out on the dashboard's pages."""
+"""The dashboard makes invisible characters in facts visible."""
 
 from visiting import Elements, Visitor
 
@@ -9,7 +9,7 @@ from opened import Memory
 JOINERS = "\u200c\u200d"
 
 
-def test_no_attempt_is_there_unseen(memory: Memory) -> None:
+def test_no_injection_attempt_is_invisible(memory: Memory) -> None:
     facts = [memory.store(attempt) for attempt in ATTEMPTS]
     visitor = Visitor(memory).enter()
 

@@ -1,4 +1,4 @@
-"""The expiry and the scope of the API key that somebody signed in with."""
+"""The expiry and scope of the API key used to sign in."""
 
 from visiting import Visitor
 

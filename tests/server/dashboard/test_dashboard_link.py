@@ -86,7 +86,7 @@ def test_a_prefetch_does_not_use_up_the_link(local: Local, method: str, headers:
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1:4000", "localhost:4000", "rebound.example:4000", "x.localhost:4000", ""])
-def test_another_host_is_refused_and_not_told_the_name(local: Local, host: str) -> None:
+def test_unknown_host_is_refused_without_revealing_the_right_one(local: Local, host: str) -> None:
     refused = local.browser.get(local.link, headers={"host": host})
 
     assert 421 == refused.status_code

@@ -1,4 +1,4 @@
-"""Who comes in to the dashboard, how far, and for how long."""
+"""Dashboard sign-in, permissions and session lifetime."""
 
 import re
 
@@ -18,7 +18,7 @@ PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/server", "/c
 
 
 @pytest.mark.parametrize("page", PAGES)
-def test_who_is_not_signed_in_is_led_to_the_entrance_and_then_to_the_page(memory: Memory, page: str) -> None:
+def test_anonymous_visitor_is_redirected_to_login_and_back(memory: Memory, page: str) -> None:
     visitor = Visitor(memory)
 
     refused = visitor.get(page)
@@ -31,7 +31,7 @@ def test_who_is_not_signed_in_is_led_to_the_entrance_and_then_to_the_page(memory
     assert 200 == visitor.get(page).status_code
 
 
-def test_a_key_that_is_none_is_refused_and_too_many_are_not_looked_at(memory: Memory) -> None:
+def test_invalid_keys_are_refused_and_rate_limited(memory: Memory) -> None:
     visitor = Visitor(memory)
 
     answers = [
@@ -52,7 +52,7 @@ def test_a_session_ends_with_its_key(visitor: Visitor) -> None:
     assert 303 == visitor.get("/").status_code
 
 
-def test_signing_out_ends_the_session_also_for_who_kept_the_cookie(visitor: Visitor) -> None:
+def test_signing_out_invalidates_the_cookie(visitor: Visitor) -> None:
     kept = dict(visitor.cookies)
 
     visitor.post("/logout")
@@ -61,7 +61,7 @@ def test_signing_out_ends_the_session_also_for_who_kept_the_cookie(visitor: Visi
     assert 303 == visitor.get("/").status_code
 
 
-def test_the_cookie_is_for_this_node_alone_and_no_script_reads_it(memory: Memory) -> None:
+def test_cookie_is_host_only_and_http_only(memory: Memory) -> None:
     plain, safe = Visitor(memory), Visitor(memory, host="https://localhost")
 
     over_http = plain.post("/login", key=plain.key(name="a")).headers["set-cookie"]
@@ -74,7 +74,7 @@ def test_the_cookie_is_for_this_node_alone_and_no_script_reads_it(memory: Memory
 
 @pytest.mark.parametrize("path", ["/login", "/logout", "/theme", "/ledger/verify", "/keys", "/keys/revoke"])
 @pytest.mark.parametrize("origin", [None, "http://localhost:81", "https://example.org", "null"])
-def test_a_form_of_another_page_is_refused(visitor: Visitor, path: str, origin: str | None) -> None:
+def test_cross_origin_form_is_refused(visitor: Visitor, path: str, origin: str | None) -> None:
     assert 403 == visitor.post(path, origin=origin).status_code
 
 
@@ -82,7 +82,7 @@ def test_a_form_of_another_page_is_refused(visitor: Visitor, path: str, origin: 
     "wanted",
     ["//example.org", "https://example.org", "/\\example.org", "javascript:alert(1)", "/a\r\nx: y", "", "search"],
 )
-def test_nobody_is_led_away_from_the_node(memory: Memory, wanted: str) -> None:
+def test_login_is_not_an_open_redirect(memory: Memory, wanted: str) -> None:
     visitor = Visitor(memory)
 
     answer = visitor.post("/login", key=visitor.key(), next=wanted)
@@ -90,7 +90,7 @@ def test_nobody_is_led_away_from_the_node(memory: Memory, wanted: str) -> None:
     assert "/" == answer.headers["location"]
 
 
-def test_a_key_does_here_what_it_does_elsewhere(memory: Memory) -> None:
+def test_key_scope_applies_to_the_dashboard(memory: Memory) -> None:
     visitor = Visitor(memory).enter(scopes=["read"])
 
     assert 403 == visitor.get("/keys").status_code
@@ -98,7 +98,7 @@ def test_a_key_does_here_what_it_does_elsewhere(memory: Memory) -> None:
     assert 'href="/keys"' not in visitor.get("/").text
 
 
-def test_a_key_to_some_projects_shows_nothing_of_the_others(memory: Memory) -> None:
+def test_project_scoped_key_sees_no_other_projects(memory: Memory) -> None:
     memory.call(InitNode())
     hidden = memory.store("Salaries are paid on the 25th by Ann Lee", project="office", tags=["pay"])
     shown = memory.store("Parcels to Malta take nine days", project="shop")
@@ -117,7 +117,7 @@ def test_a_key_to_some_projects_shows_nothing_of_the_others(memory: Memory) -> N
     assert 403 == visitor.post("/ledger/verify").status_code
 
 
-def test_a_session_ends_after_a_while_and_sooner_where_nobody_does_anything() -> None:
+def test_session_has_absolute_and_idle_timeouts() -> None:
     now = [0.0]
     sessions = Sessions(lambda: now[0])
     idle, watched = sessions.begin(b"key"), sessions.begin(b"key")
@@ -134,7 +134,7 @@ def test_a_session_ends_after_a_while_and_sooner_where_nobody_does_anything() ->
     assert sessions.key(watched, present=True) is None
 
 
-def test_there_are_only_so_many_sessions_and_the_first_one_ends() -> None:
+def test_session_limit_evicts_the_oldest() -> None:
     sessions = Sessions()
 
     cookies = [sessions.begin(b"key") for _ in range(dashboard_sessions.SESSIONS_MAX + 1)]
@@ -143,7 +143,7 @@ def test_there_are_only_so_many_sessions_and_the_first_one_ends() -> None:
     assert b"key" == sessions.key(cookies[1], present=True)
 
 
-def test_who_failed_too_often_may_try_again_after_a_minute() -> None:
+def test_login_lockout_ends_after_a_minute() -> None:
     now = [0.0]
     attempts = LoginAttempts(lambda: now[0])
     for _ in range(dashboard_sessions.LOGINS_FAILED_MAX):

@@ -79,7 +79,7 @@ def test_clients_are_listed_with_their_last_use(tmp_path: Path) -> None:
     assert re.search(r"cursor installed\s*not used yet", clients)
 
 
-def test_the_briefing_is_for_the_last_changed_project_unless_another_is_chosen(visitor: Visitor) -> None:
+def test_briefing_defaults_to_the_last_changed_project(visitor: Visitor) -> None:
     for project, content in (("office", "Salaries are paid on the 25th"), ("shop", "Parcels take nine days")):
         visitor.memory.clock.advance(seconds=1)
         visitor.memory.store(content, project=project)
@@ -90,7 +90,7 @@ def test_the_briefing_is_for_the_last_changed_project_unless_another_is_chosen(v
     assert ("Parcels" in chosen, "Salaries" in chosen) == (False, True)
 
 
-def test_a_key_gets_no_briefing_of_a_project_beyond_its_reach(memory: Memory) -> None:
+def test_key_gets_no_briefing_of_an_inaccessible_project(memory: Memory) -> None:
     memory.store("Salaries are paid on the 25th", project="office")
     memory.store("Parcels take nine days", project="shop")
 
@@ -110,9 +110,7 @@ def test_a_preview_does_not_stop_the_automatic_votes_of_the_keys_agent(memory: M
     assert can_tell(memory.app.context.settings, "scout")
 
 
-def test_a_fact_that_is_forgotten_elsewhere_leaves_the_overview_and_its_cache(
-    visitor: Visitor, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_fact_forgotten_elsewhere_leaves_the_overview_cache(visitor: Visitor, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(slow_query_cache, "LATELY_TIMES", 10**9)
     fact = visitor.memory.store("Salaries are paid on the 25th")
     assert "Salaries" in read_panel(visitor.get("/").text, "briefing")
@@ -124,7 +122,7 @@ def test_a_fact_that_is_forgotten_elsewhere_leaves_the_overview_and_its_cache(
     assert "Salaries" not in visitor.get("/").text
 
 
-def test_the_overview_counts_what_waits_for_review(visitor: Visitor) -> None:
+def test_overview_counts_pending_review_items(visitor: Visitor) -> None:
     for content in ("Salaries are paid on the 25th", "Parcels take nine days"):
         visitor.memory.call(r.StoreFact(content=content))
     queue = visitor.memory.call(ListReview(all_projects=True))

@@ -1,4 +1,4 @@
-"""What the pages show of a memory, and that nothing in it can become more than text on them."""
+"""The content of dashboard pages, and escaping of stored text."""
 
 import re
 from pathlib import Path
@@ -141,7 +141,7 @@ def pages(memory: Memory, facts: list[StoredFact]) -> list[str]:
     ]  # fmt: skip
 
 
-def test_nothing_that_is_stored_or_asked_becomes_more_than_text(memory: Memory) -> None:
+def test_stored_and_query_text_is_always_escaped(memory: Memory) -> None:
     facts = hostile_memory(memory)
     visitor = Visitor(memory).enter()
 
@@ -165,7 +165,7 @@ def test_hostile_texts_are_shown_as_they_are(memory: Memory) -> None:
         assert f"{text} revised" in Elements(visitor.get(f"/facts/{fact.id}").text).text
 
 
-def test_signs_that_turn_or_hide_a_text_are_written_out(memory: Memory) -> None:
+def test_bidi_and_invisible_characters_are_made_visible(memory: Memory) -> None:
     fact = memory.store(TURNING, meta={TURNING: TURNING})
     visitor = Visitor(memory).enter()
 
@@ -175,7 +175,7 @@ def test_signs_that_turn_or_hide_a_text_are_written_out(memory: Memory) -> None:
         assert not set(shown) & {"\u202e", "\u2066", "\u200b", "\x9f"}, page
 
 
-def test_a_file_that_somebody_edited_can_still_be_looked_at(memory: Memory) -> None:
+def test_manually_edited_database_still_renders(memory: Memory) -> None:
     facts = [memory.store(f"The sky is {colour}", key="sky") for colour in ("blue", "grey", "red")]
     with memory.sql() as file:
         file.execute("UPDATE revision SET valid_from = 'soon', recorded_at = '<b>', type = '<i>' WHERE id = 2")
@@ -189,7 +189,7 @@ def test_a_file_that_somebody_edited_can_still_be_looked_at(memory: Memory) -> N
         assert "<b>" not in answer.text, page
 
 
-def test_every_answer_forbids_what_the_pages_do_not_need(visitor: Visitor) -> None:
+def test_every_response_has_security_headers(visitor: Visitor) -> None:
     for path in ("/", "/login", "/nowhere", "/facts/none", "/assets/dashboard.css", "/assets/none"):
         headers = visitor.get(path).headers
 
@@ -208,7 +208,7 @@ def test_an_empty_memory_says_what_to_do(visitor: Visitor) -> None:
         assert f"cortex {command}" in Elements(visitor.get(page).text).text, page
 
 
-def test_a_fact_is_found_as_it_was_true_and_as_it_was_known(memory: Memory) -> None:
+def test_search_supports_valid_time_and_recorded_time(memory: Memory) -> None:
     memory.store("Invoices go out on the 3rd", key="invoices")
     memory.clock.advance(days=30)
     memory.store("Invoices go out on the 5th", key="invoices")
@@ -226,7 +226,7 @@ def test_a_fact_is_found_as_it_was_true_and_as_it_was_known(memory: Memory) -> N
     assert 400 == visitor.get("/search?as_of=soon").status_code
 
 
-def test_a_fact_tells_its_votes_with_weights_and_reasons_and_what_is_missing(memory: Memory) -> None:
+def test_fact_page_shows_votes_and_missing_support(memory: Memory) -> None:
     memory.call(InitNode())
     fact = memory.store("The sky is blue")
     memory.call(AddAgent(name="auditor", trust="trusted"))
@@ -240,7 +240,7 @@ def test_a_fact_tells_its_votes_with_weights_and_reasons_and_what_is_missing(mem
     assert "A verdict still lacks" in shown
 
 
-def test_the_proofs_that_are_handed_out_are_valid_for_outsiders(memory: Memory, tmp_path: Path) -> None:
+def test_downloaded_proofs_verify_independently(memory: Memory, tmp_path: Path) -> None:
     votes = memory.call(InitVoteLog())
     fact = memory.store("The sky is blue")
     vote = memory.call(CastVote(id=fact.id, vote=1, agent="auditor"))
@@ -257,7 +257,7 @@ def test_the_proofs_that_are_handed_out_are_valid_for_outsiders(memory: Memory, 
         assert proved.headers["content-disposition"].startswith(f'attachment; filename="{name}')
 
 
-def test_an_agent_is_shown_with_the_course_of_its_reputation(memory: Memory) -> None:
+def test_agent_page_shows_reputation_history(memory: Memory) -> None:
     memory.call(InitNode())
     memory.call(AddAgent(name="auditor", trust="standard"))
     memory.clock.advance(days=400)
@@ -280,7 +280,7 @@ def test_a_key_is_shown_once(visitor: Visitor) -> None:
 
 
 @pytest.mark.parametrize("field", [{"name": ""}, {"per_minute": "many"}, {"agent": "no agent"}, {"scope": "root"}])
-def test_a_key_that_cannot_be_is_refused_beside_the_form(visitor: Visitor, field: dict[str, str]) -> None:
+def test_invalid_key_request_shows_a_form_error(visitor: Visitor, field: dict[str, str]) -> None:
     answer = visitor.post("/keys", **{"name": "shop", **field})
 
     assert 400 == answer.status_code

@@ -74,7 +74,7 @@ def read_states(page: Any) -> str:
     return "".join(state.upper() if is_current else state for state, is_current in items)
 
 
-def test_keys_typed_ahead_each_decide_one_item_across_pages_and_the_editor(desk: Desk) -> None:
+def test_each_typed_ahead_key_decides_one_item(desk: Desk) -> None:
     facts = store_new(desk, 12)
     page = open_queue(desk)
     held: list[Any] = []
@@ -118,7 +118,7 @@ def test_digits_select_shift_decides_the_rest_and_undo_keeps_the_numbers(desk: D
     check_layout(page)
 
 
-def test_a_bulk_key_reaches_only_items_that_were_on_the_screen(desk: Desk) -> None:
+def test_bulk_key_affects_only_visible_items(desk: Desk) -> None:
     store_new(desk, 10)
     page = open_queue(desk, viewport={"width": 1280, "height": 500})
     button = page.get_by_role("button", name=": retract")
@@ -137,7 +137,7 @@ def test_a_bulk_key_reaches_only_items_that_were_on_the_screen(desk: Desk) -> No
     expect(button).to_contain_text(f"All {10 - shown}: retract")
 
 
-def test_the_first_item_and_its_buttons_are_on_the_first_screen_of_a_phone(desk: Desk) -> None:
+def test_first_item_fits_a_phone_screen_without_scrolling(desk: Desk) -> None:
     desk.store_update()
     desk.store("The thumbnail cache holds 10 GB", valid_from="2026-01-01")
     desk.store("The thumbnail cache now holds 20 GB")

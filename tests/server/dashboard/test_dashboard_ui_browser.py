@@ -1,4 +1,4 @@
-"""`cortex ui` in a real browser, beside a page that another user serves on another port of 127.0.0.1."""
+"""`cortex ui` in a real browser, while another user serves a page on another port of 127.0.0.1."""
 
 import shutil
 import threading

@@ -1,4 +1,4 @@
-"""`cortex ui` as a process: what it opens, whom it lets in, and how it stops."""
+"""`cortex ui` as a process: opening the browser, access control and shutdown."""
 
 import json
 import os
@@ -127,7 +127,7 @@ def test_another_user_gets_in_with_neither_the_link_nor_the_cookie(tmp_path: Pat
 
 
 @pytest.mark.parametrize("source", ["proc", pytest.param("lsof", marks=needs_program("lsof"))])
-def test_only_an_open_connection_of_this_user_is_its_own(
+def test_own_connection_must_be_open_and_owned_by_this_user(
     source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if source == "lsof":

@@ -1,4 +1,4 @@
-"""Who a key lets somebody be, and what of the memory."""
+"""The agent names and projects that an API key may use."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ def stored(web: Web, key: str, **headers: Any) -> Any:
     return web.ask("POST", "/v1/facts", key=key, json=fact, headers=headers).json()
 
 
-def test_nobody_else_is_an_agent_that_has_keys_of_its_own(web: Web) -> None:
+def test_agent_with_its_own_keys_cannot_be_impersonated(web: Web) -> None:
     own = web.key(name="laptop", scopes=["write"], agent="ann").secret
     team = web.key(name="team", scopes=["write"]).secret
     named = web.key(name="ann", scopes=["write"]).secret
@@ -30,7 +30,7 @@ def test_nobody_else_is_an_agent_that_has_keys_of_its_own(web: Web) -> None:
 
 
 @pytest.mark.parametrize("project", ["board", "nowhere"])
-def test_a_project_out_of_reach_is_forbidden_whether_or_not_it_is_there(web: Web, project: str) -> None:
+def test_inaccessible_project_is_forbidden_even_if_missing(web: Web, project: str) -> None:
     web.ask("POST", "/v1/facts", json={"content": "We buy Initech", "project": "board"})
     key = web.key(name="billing", scopes=["write"], projects=["billing*"]).secret
 

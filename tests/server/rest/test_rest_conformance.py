@@ -1,4 +1,4 @@
-"""Requests made up from the description: a node never fails, and answers as it says that it does."""
+"""Requests generated from the OpenAPI document never crash the server, and responses match the document."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,13 +78,13 @@ def answer_as_described(
 
 
 @pytest.mark.parametrize("route", _MEMORY)
-def test_a_node_answers_as_its_description_says(node: Node, route: schemathesis.APIOperation, tmp_path: Path) -> None:
+def test_responses_match_the_openapi_document(node: Node, route: schemathesis.APIOperation, tmp_path: Path) -> None:
     answer_as_described(node, route, tmp_path, examples=3)
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("route", _MEMORY)
-def test_a_node_goes_on_answering_as_its_description_says(
+def test_request_sequences_match_the_openapi_document(
     node: Node, route: schemathesis.APIOperation, tmp_path: Path
 ) -> None:
     answer_as_described(node, route, tmp_path, examples=1_000)
@@ -92,7 +92,7 @@ def test_a_node_goes_on_answering_as_its_description_says(
 
 @pytest.mark.soak
 @pytest.mark.parametrize("route", _CODE)
-def test_code_memory_answers_as_its_description_says(
+def test_code_responses_match_the_openapi_document(
     node: Node, route: schemathesis.APIOperation, repository: Repository, tmp_path: Path
 ) -> None:
     repository.write({"shop.py": "def price():\n    return 1\n\n\nprice()\n"}).commit()

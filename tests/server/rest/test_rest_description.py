@@ -1,4 +1,4 @@
-"""The description of REST: a sound document that says what there is, and a page that asks nobody else."""
+"""The OpenAPI document is valid and complete, and its page loads no external resources."""
 
 import asyncio
 import json
@@ -50,7 +50,7 @@ def test_the_document_has_every_route_once() -> None:
         assert set(re.findall(r"{(\w+)}", path)) == inside
 
 
-def test_the_document_is_sound() -> None:
+def test_document_is_valid() -> None:
     schemas = DOCUMENT["components"]["schemas"]
 
     for schema in schemas.values():
@@ -65,11 +65,11 @@ def test_the_document_is_sound() -> None:
 @pytest.mark.parametrize(
     "operation", [each for each in OPERATIONS if each.example is not None], ids=lambda each: each.name
 )
-def test_an_example_is_a_request(operation: Operation) -> None:
+def test_examples_are_valid_requests(operation: Operation) -> None:
     decode(operation, operation.example).check()
 
 
-def test_a_private_key_has_no_place_in_a_request() -> None:
+def test_no_request_has_a_private_key_field() -> None:
     names = {part["name"] for part in parts(DOCUMENT) if "in" in part} | {
         name for part in parts(DOCUMENT["paths"]) for name in part.get("properties", {})
     }
@@ -87,7 +87,7 @@ def test_the_page_has_every_route_and_loads_nothing() -> None:
     assert answer.text.count("<details") == answer.text.count("</details>") == len(ROUTES)
 
 
-def test_there_is_nothing_beside_them() -> None:
+def test_other_paths_and_methods_are_not_found() -> None:
     assert json.loads(json.dumps(DOCUMENT)) == fetched("/openapi.json").json()  # defaults may be tuples
     assert 404 == fetched("/docs/more").status_code
     assert 404 == fetched("/docs", "POST").status_code

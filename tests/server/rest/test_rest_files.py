@@ -1,4 +1,4 @@
-"""Files that requests name: they travel, and are never looked for or made on the node's own disk."""
+"""Files in requests are uploaded or downloaded. Their paths are never read or written on the server's disk."""
 
 import asyncio
 import json
@@ -50,7 +50,7 @@ def ask(web: Web, operation: Operation, fields: dict[str, Any], **options: Any) 
 
 
 @pytest.mark.parametrize(("operation", "field"), NAMING, ids=lambda given: given.name)
-def test_a_path_in_a_request_never_leads_to_the_nodes_disk(
+def test_request_path_never_refers_to_the_servers_disk(
     web: Web, operation: Operation, field: FileField, tmp_path: Path, temporary: Path
 ) -> None:
     fact = web.memory.store("Invoices leave on the 3rd")
@@ -70,7 +70,7 @@ def test_a_path_in_a_request_never_leads_to_the_nodes_disk(
         assert f"{field.name} names" in answer.json()["detail"]
 
 
-def test_every_field_that_is_said_to_be_a_file_is_declared_as_one() -> None:
+def test_every_field_described_as_a_file_is_declared_as_one() -> None:
     said = {
         (operation.name, name)
         for operation in OPERATIONS
@@ -85,7 +85,7 @@ def test_every_field_that_is_said_to_be_a_file_is_declared_as_one() -> None:
     }
 
 
-def test_files_are_imported_as_a_form_sends_them(web: Web, temporary: Path) -> None:
+def test_files_are_imported_from_a_multipart_form(web: Web, temporary: Path) -> None:
     files = [("paths", ("notes.md", NOTES)), ("paths", ("größe.md", b"# Size\n\nIt is large.\n"))]
 
     answer = web.ask("POST", "/v1/import", files=files, data={"project": "billing"}).json()
@@ -102,7 +102,7 @@ def _facts(web: Web, project: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize("name", ["../../../outside.md", "/etc/passwd", "..", "a\\..\\b.md", "x" * 300 + ".md"])
-def test_a_files_name_leads_nowhere_and_is_told_as_it_was_given(web: Web, name: str, tmp_path: Path) -> None:
+def test_file_name_is_echoed_but_never_used_as_a_path(web: Web, name: str, tmp_path: Path) -> None:
     before = {*tmp_path.rglob("*.md"), *tmp_path.parent.glob("*.md")}
 
     answer = web.ask("POST", "/v1/import", files=[("paths", (name, NOTES))], data={"format": "markdown"}).json()
@@ -112,7 +112,7 @@ def test_a_files_name_leads_nowhere_and_is_told_as_it_was_given(web: Web, name: 
     assert before == {*tmp_path.rglob("*.md"), *tmp_path.parent.glob("*.md")}
 
 
-def test_messages_name_a_file_as_its_owner_does(web: Web, temporary: Path) -> None:
+def test_messages_use_the_clients_file_name(web: Web, temporary: Path) -> None:
     answer = web.ask("POST", "/v1/import", files=[("paths", ("empty.jsonl", b"{"))]).json()
 
     assert "empty.jsonl" == answer["files"][0]["path"]
@@ -148,7 +148,7 @@ def test_files_are_bounded_in_number_and_size(web: Web, monkeypatch: pytest.Monk
     assert [] == [*temporary.iterdir()]
 
 
-def test_one_key_cannot_take_all_places_for_files(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_one_key_cannot_use_all_file_transfer_slots(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(file_requests, "HTTP_CARRYING_MAX", 4)
     greedy = web.key(name="greedy", scopes=["read"]).secret
 
@@ -178,7 +178,7 @@ def test_one_key_cannot_take_all_places_for_files(web: Web, monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("part", [("request", None), ("format", None), ("paths", "")])
-def test_what_of_a_body_is_kept_in_memory_is_bounded(
+def test_in_memory_part_of_a_body_is_bounded(
     web: Web, part: tuple[str, str | None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "HTTP_BODY_BYTES_MAX", 1_000)
@@ -191,13 +191,13 @@ def test_what_of_a_body_is_kept_in_memory_is_bounded(
     assert (413, "too_large") == (answer.status_code, answer.json()["kind"])
 
 
-def test_an_operation_on_files_takes_json_as_every_other_does(web: Web) -> None:
+def test_file_operation_refuses_other_content_types(web: Web) -> None:
     answer = web.ask("POST", "/v1/export", content=b"{}", headers={"content-type": "text/plain"})
 
     assert 415 == answer.status_code
 
 
-def test_a_file_is_kept_by_nobody_and_taken_for_nothing_else(web: Web) -> None:
+def test_downloads_have_no_store_and_nosniff_headers(web: Web) -> None:
     web.memory.store("Invoices leave on the 3rd")
 
     answers = [
@@ -238,14 +238,14 @@ def test_a_key_without_the_scope_sends_no_files(web: Web) -> None:
         ),
     ],
 )
-def test_a_body_that_cannot_be_taken_apart_is_refused(web: Web, content_type: str, body: bytes, told: str) -> None:
+def test_malformed_multipart_body_is_refused(web: Web, content_type: str, body: bytes, told: str) -> None:
     answer = web.ask("POST", "/v1/import", content=body, headers={"content-type": content_type})
 
     assert 400 == answer.status_code
     assert told in answer.json()["detail"]
 
 
-def test_a_client_that_leaves_within_its_files_leaves_nothing_behind(web: Web, temporary: Path) -> None:
+def test_aborted_upload_leaves_no_files(web: Web, temporary: Path) -> None:
     head = b'--x\r\nContent-Disposition: form-data; name="paths"; filename="a.md"\r\n\r\nhalf'
     messages = iter([{"type": "http.request", "body": head, "more_body": True}, {"type": "http.disconnect"}])
     sent: list[Any] = []
@@ -280,7 +280,7 @@ def test_no_tool_takes_a_path() -> None:
     assert all(field.name in tool.hidden for tool, field in tools)
 
 
-def test_a_broken_file_of_a_client_is_no_fault_of_the_node(web: Web) -> None:
+def test_broken_upload_is_a_client_error(web: Web) -> None:
     web.ask("POST", "/v1/init", json={})
 
     answer = web.ask("POST", "/v1/vote-ledger/verify", files={"receipts": ("mine.receipts", b"{" * 30)})
@@ -289,7 +289,7 @@ def test_a_broken_file_of_a_client_is_no_fault_of_the_node(web: Web) -> None:
     assert "mine.receipts" in answer.json()["detail"]
 
 
-def test_what_a_killed_node_left_is_removed_and_what_another_uses_is_not(web: Web, temporary: Path) -> None:
+def test_only_abandoned_upload_folders_are_removed(web: Web, temporary: Path) -> None:
     left, link, elsewhere = temporary / "cortex-files-left", temporary / "cortex-files-link", temporary.parent / "mine"
     for folder in (left, elsewhere):
         folder.mkdir()

@@ -1,4 +1,4 @@
-"""What is checked of every request before anything else: host, origin, headers, length."""
+"""The first checks of every request: host, origin, headers and length."""
 
 import pytest
 from tests.conftest import Opening
@@ -11,7 +11,7 @@ from web import Web
 @pytest.mark.parametrize(
     "host", ["localhost", "LOCALHOST:8484", "127.0.0.1:1", "[::1]:8484", "10.1.2.3", "memory.example:443"]
 )
-def test_a_node_answers_to_its_names_and_to_addresses(opening: Opening, host: str) -> None:
+def test_own_host_names_and_ip_addresses_are_accepted(opening: Opening, host: str) -> None:
     web = Web(opening(serve_names="memory.example,node"))
 
     assert 200 == web.ask("GET", "/v1/projects", headers={"host": host}).status_code
@@ -20,13 +20,13 @@ def test_a_node_answers_to_its_names_and_to_addresses(opening: Opening, host: st
 @pytest.mark.parametrize(
     "host", ["evil.example", "localhost.evil.example", "127.0.0.1.evil.example", "a@localhost:x", "é"]
 )
-def test_a_name_that_is_not_the_nodes_is_refused(web: Web, host: str) -> None:
+def test_unknown_host_is_refused(web: Web, host: str) -> None:
     answer = web.ask("GET", "/v1/projects", headers={"host": host.encode()})
 
     assert 421 == answer.status_code
 
 
-def test_a_decisive_header_may_not_come_twice(web: Web) -> None:
+def test_duplicate_critical_header_is_refused(web: Web) -> None:
     twice = [("authorization", f"Bearer {web.secret}"), ("authorization", "Bearer ctx_other")]
 
     answer = web.ask("GET", "/v1/projects", key=None, headers=twice)
@@ -34,14 +34,14 @@ def test_a_decisive_header_may_not_come_twice(web: Web) -> None:
     assert (400, "the header authorization came twice") == (answer.status_code, answer.json()["detail"])
 
 
-def test_too_many_headers_and_too_long_an_address_are_refused(web: Web) -> None:
+def test_too_many_headers_and_long_urls_are_refused(web: Web) -> None:
     many = {f"x-{number}": "1" for number in range(limits.HTTP_HEADERS_MAX + 1)}
 
     assert 431 == web.ask("GET", "/v1/projects", headers=many).status_code
     assert 414 == web.ask("GET", f"/v1/search?query={'a' * host_check.HTTP_URL_CHARS_MAX}").status_code
 
 
-def test_pages_of_other_origins_may_not_ask_unless_they_are_listed(opening: Opening) -> None:
+def test_cross_origin_requests_need_an_allowed_origin(opening: Opening) -> None:
     web = Web(opening(serve_origins="https://desk.example"))
     asked = {"access-control-request-method": "POST", "access-control-request-headers": "authorization"}
 

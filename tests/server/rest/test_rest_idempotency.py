@@ -1,4 +1,4 @@
-"""Requests that are sent again: made once, answered the same, and nothing that was forgotten in what is kept."""
+"""Retried requests are applied once and get the same response. Stored responses contain no forgotten text."""
 
 import asyncio
 from typing import Any
@@ -40,7 +40,7 @@ def test_a_request_sent_again_gets_the_same_answer(web: Web, path: str, body: di
     assert before == web.memory.sql().execute("SELECT sum(size) FROM ledger_log").fetchone()
 
 
-def test_a_name_costs_no_commit_of_its_own(web: Web) -> None:
+def test_idempotency_key_needs_no_extra_commit(web: Web) -> None:
     web.memory.hold_background()
 
     def written() -> int:
@@ -67,7 +67,7 @@ def test_a_fact_that_was_retracted_meanwhile_is_not_stored_again(web: Web) -> No
     assert 0 == count(web)
 
 
-def test_one_name_is_for_one_request(web: Web) -> None:
+def test_idempotency_key_cannot_be_reused_for_another_request(web: Web) -> None:
     web.ask("POST", "/v1/facts", json=FACT, headers=ONCE)
 
     other = web.ask("POST", "/v1/facts", json={"content": "Another"}, headers=ONCE)
@@ -76,7 +76,7 @@ def test_one_name_is_for_one_request(web: Web) -> None:
     assert 1 == count(web)
 
 
-def test_keys_do_not_share_names(web: Web) -> None:
+def test_idempotency_keys_are_separate_per_api_key(web: Web) -> None:
     other = web.key(name="other", scopes=["write"]).secret
     web.ask("POST", "/v1/facts", json=FACT, headers=ONCE)
 
@@ -85,8 +85,8 @@ def test_keys_do_not_share_names(web: Web) -> None:
     assert (201, "Another") == (answer.status_code, answer.json()["content"])
 
 
-def test_two_at_once_have_one_effect(opening: Opening) -> None:
-    """Also where two processes answer, which know nothing of each other."""
+def test_concurrent_duplicates_are_applied_once(opening: Opening) -> None:
+    """This also holds for two independent server processes."""
     memory = opening()
     one, other = Web(memory), Web(memory, name="other process")
     other.secret = one.secret
@@ -103,7 +103,7 @@ def test_two_at_once_have_one_effect(opening: Opening) -> None:
     assert 1 == count(one)
 
 
-def test_what_was_refused_may_be_right_the_next_time(web: Web) -> None:
+def test_refused_request_can_be_retried(web: Web) -> None:
     vote = {"vote": 1}
     fact = web.ask("POST", "/v1/facts", json=FACT).json()["id"]
 
@@ -116,7 +116,7 @@ def test_what_was_refused_may_be_right_the_next_time(web: Web) -> None:
     assert 0 == web.memory.sql().execute("SELECT count(*) FROM repeat").fetchone()[0]
 
 
-def test_a_key_that_lost_its_scope_gets_nothing_again(web: Web) -> None:
+def test_key_that_lost_its_scope_gets_no_replay(web: Web) -> None:
     writer = web.key(name="writer", scopes=["write"])
     web.ask("POST", "/v1/facts", json=FACT, headers=ONCE, key=writer.secret)
     web.memory.sql().execute("UPDATE api_key SET scope = 'read' WHERE id = ?", (writer.id,))
@@ -126,7 +126,7 @@ def test_a_key_that_lost_its_scope_gets_nothing_again(web: Web) -> None:
     assert 403 == again.status_code
 
 
-def test_a_secret_is_never_kept_and_its_request_made_once(web: Web) -> None:
+def test_request_returning_a_secret_runs_once_without_storing_it(web: Web) -> None:
     made = web.ask("POST", "/v1/keys", json={"name": "new"}, headers=ONCE)
     again = web.ask("POST", "/v1/keys", json={"name": "new"}, headers=ONCE)
 
@@ -134,7 +134,7 @@ def test_a_secret_is_never_kept_and_its_request_made_once(web: Web) -> None:
     assert made.json()["secret"].encode() not in web.memory.path.read_bytes() + wal(web)
 
 
-def test_what_was_forgotten_is_not_answered_again_nor_kept(web: Web) -> None:
+def test_forgotten_text_is_neither_replayed_nor_stored(web: Web) -> None:
     secret = "Mallory lives at 17 Privet Road"
     made = web.ask("POST", "/v1/facts", json={"content": secret}, headers=ONCE)
 
@@ -147,8 +147,8 @@ def test_what_was_forgotten_is_not_answered_again_nor_kept(web: Web) -> None:
     assert b"Privet" not in web.memory.path.read_bytes() + wal(web)
 
 
-def test_what_was_forgotten_cannot_be_told_by_trying_from_what_is_kept(web: Web) -> None:
-    """Whoever has the file could ask for every PIN there is, and compare."""
+def test_forgotten_text_cannot_be_guessed_from_stored_digests(web: Web) -> None:
+    """Otherwise anyone with the database could try every possible PIN and compare digests."""
     stored = web.ask("POST", "/v1/facts", json={"content": "The PIN is 4711"}, headers=ONCE)
     web.ask("POST", f"/v1/facts/{stored.json()['id']}/forget", json={})
     kept = web.memory.sql().execute("SELECT request FROM repeat").fetchall()
@@ -160,7 +160,7 @@ def test_what_was_forgotten_cannot_be_told_by_trying_from_what_is_kept(web: Web)
     assert guessed not in kept
 
 
-def test_a_name_is_known_for_a_day(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_idempotency_key_expires_after_a_day(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(idempotency, "REPEATS_MAX", 3)
     web.ask("POST", "/v1/facts", json=FACT, headers=ONCE)
 

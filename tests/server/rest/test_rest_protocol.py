@@ -1,4 +1,4 @@
-"""HTTP's own rules: methods, types, tags, conditions, pages."""
+"""HTTP semantics: methods, content types, ETags, conditional requests and pagination."""
 
 import gzip
 
@@ -10,21 +10,21 @@ from cortex.db.database import Database
 from web import Web
 
 
-def test_a_method_that_a_path_lacks_is_told_with_those_there_are(web: Web) -> None:
+def test_unsupported_method_lists_the_allowed_ones(web: Web) -> None:
     answer = web.ask("PUT", "/v1/facts")
 
     assert 405 == answer.status_code
     assert {"GET", "HEAD", "POST", "OPTIONS"} == set(answer.headers["allow"].split(", "))
 
 
-def test_a_path_that_leads_nowhere_is_told_as_that(web: Web) -> None:
+def test_unknown_path_gets_a_problem_response(web: Web) -> None:
     answer = web.ask("GET", "/v1/nothing")
 
     assert (404, "not_found") == (answer.status_code, answer.json()["kind"])
     assert "application/problem+json" == answer.headers["content-type"]
 
 
-def test_options_needs_no_key_and_tells_the_methods(web: Web) -> None:
+def test_options_needs_no_key_and_lists_the_methods(web: Web) -> None:
     answer = web.ask("OPTIONS", "/v1/facts/0123", key=None)
 
     assert (204, b"") == (answer.status_code, answer.content)
@@ -44,7 +44,7 @@ def test_head_answers_as_get_without_a_body(web: Web) -> None:
 @pytest.mark.parametrize(
     "kind", ["text/plain", "application/x-www-form-urlencoded", "application/json; charset=latin-1"]
 )
-def test_a_body_that_is_not_said_to_be_json_is_refused(web: Web, kind: str) -> None:
+def test_non_json_content_type_is_refused(web: Web, kind: str) -> None:
     answer = web.ask("POST", "/v1/facts", content=b'{"content": "a"}', headers={"content-type": kind})
 
     assert 415 == answer.status_code
@@ -73,7 +73,7 @@ def test_a_body_beyond_the_limit_is_refused(web: Web, said: bool) -> None:
     assert (413, "too_large") == (answer.status_code, answer.json()["kind"])
 
 
-def test_a_tag_spares_an_answer_that_is_known(web: Web) -> None:
+def test_matching_etag_returns_not_modified(web: Web) -> None:
     web.memory.store("Invoices leave on the 3rd")
     tag = web.ask("GET", "/v1/facts").headers["etag"]
 
@@ -85,7 +85,7 @@ def test_a_tag_spares_an_answer_that_is_known(web: Web) -> None:
     assert 200 == changed.status_code
 
 
-def test_a_tag_is_of_what_one_key_sees(web: Web) -> None:
+def test_etag_is_specific_to_the_api_key(web: Web) -> None:
     web.memory.store("Invoices leave on the 3rd")
     tag = web.ask("GET", "/v1/facts").headers["etag"]
 
@@ -95,7 +95,7 @@ def test_a_tag_is_of_what_one_key_sees(web: Web) -> None:
     assert "etag" not in refused.headers
 
 
-def test_a_fact_is_changed_only_at_the_revision_of_its_tag(web: Web) -> None:
+def test_if_match_requires_the_current_revision(web: Web) -> None:
     made = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
     place = made.headers["location"]
     first = web.ask("GET", place).headers["etag"]
@@ -111,7 +111,7 @@ def test_a_fact_is_changed_only_at_the_revision_of_its_tag(web: Web) -> None:
     assert (200, 2) == (gone.status_code, gone.json()["revision"])
 
 
-def test_what_was_made_is_told_with_its_place(web: Web) -> None:
+def test_created_response_has_a_location(web: Web) -> None:
     made = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
     again = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"})
 
@@ -132,7 +132,7 @@ def test_pages_link_to_the_next_until_the_last(web: Web) -> None:
     assert [f"Fact number {number}" for number in reversed(range(5))] == seen
 
 
-def test_a_field_of_the_path_cannot_be_overruled_by_the_body(web: Web) -> None:
+def test_body_cannot_override_a_path_field(web: Web) -> None:
     made = web.ask("POST", "/v1/facts", json={"content": "Invoices leave on the 3rd"}).headers["location"]
 
     answer = web.ask("PATCH", made, json={"id": "0123", "content": "No"})
@@ -140,9 +140,7 @@ def test_a_field_of_the_path_cannot_be_overruled_by_the_body(web: Web) -> None:
     assert (400, "id is given twice") == (answer.status_code, answer.json()["detail"])
 
 
-def test_a_request_that_takes_too_long_ends_its_read_and_is_told_so(
-    opening: Opening, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_timeout_interrupts_the_read_and_is_reported(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
     web = Web(opening(serve_deadline_ms=100))
     endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
     read = Database.read
@@ -156,7 +154,7 @@ def test_a_request_that_takes_too_long_ends_its_read_and_is_told_so(
     web.memory.close()
 
 
-def test_who_asks_too_often_is_told_when_to_come_back(web: Web) -> None:
+def test_rate_limited_response_has_retry_after(web: Web) -> None:
     key = web.key(name="slow", per_minute=2).secret
 
     answers = [web.ask("GET", "/v1/projects", key=key) for _ in range(3)]

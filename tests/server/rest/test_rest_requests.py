@@ -1,11 +1,11 @@
-"""How requests are read: from the path, the query and the body."""
+"""Parsing requests from the path, the query string and the body."""
 
 import pytest
 
 from web import Web
 
 
-def test_a_query_gives_lists_numbers_and_switches(web: Web) -> None:
+def test_query_string_supports_lists_numbers_and_booleans(web: Web) -> None:
     for number in range(3):
         web.memory.store(f"Invoice {number} is late", tags=["billing", "late"])
 
@@ -15,7 +15,7 @@ def test_a_query_gives_lists_numbers_and_switches(web: Web) -> None:
     assert found["hits"][0]["explain"]
 
 
-def test_a_query_and_a_body_ask_the_same(web: Web) -> None:
+def test_query_string_and_body_are_equivalent(web: Web) -> None:
     web.memory.store("Grüße gehen an alle", tags=["Büro"])
 
     by_query = web.ask("GET", "/v1/search", params={"query": "Grüße", "tags": "Büro", "mode": "text"})
@@ -34,7 +34,7 @@ def test_a_query_and_a_body_ask_the_same(web: Web) -> None:
         ("/v1/search?query=a&topk=3", "memory.search has no field 'topk'"),
     ],
 )
-def test_a_query_that_does_not_fit_is_told_in_words(web: Web, path: str, told: str) -> None:
+def test_invalid_query_gets_a_readable_error(web: Web, path: str, told: str) -> None:
     answer = web.ask("GET", path)
 
     assert 400 == answer.status_code
@@ -53,7 +53,7 @@ def test_a_query_that_does_not_fit_is_told_in_words(web: Web, path: str, told: s
         (b'{"content": "a", "meta": ' + b'{"a": ' * 5000 + b"1" + b"}" * 5001, "nested"),
     ],
 )
-def test_a_body_that_does_not_fit_is_told_in_words(web: Web, body: bytes, told: str) -> None:
+def test_invalid_body_gets_a_readable_error(web: Web, body: bytes, told: str) -> None:
     answer = web.ask("POST", "/v1/facts", content=body)
 
     assert 400 == answer.status_code
@@ -79,7 +79,7 @@ def test_a_store_with_batch_stores_the_list_in_its_content_once(web: Web) -> Non
     assert first == again
 
 
-def test_a_store_with_batch_and_an_ordinary_text_stores_that_one_fact(web: Web) -> None:
+def test_batch_store_of_plain_text_stores_one_fact(web: Web) -> None:
     for text in (
         "Plain",
         "[WIP] Lions wait",

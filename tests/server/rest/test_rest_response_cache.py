@@ -1,4 +1,4 @@
-"""The same question again: answered at once, and never with what was true before a commit."""
+"""Repeated queries are served from the cache, but never with data from before a commit."""
 
 import asyncio
 import json
@@ -55,7 +55,7 @@ def test_each_change_is_in_the_next_answer(client: httpx2.Client) -> None:
             assert number + 1 == len(contents(client, "heron"))
 
 
-def test_what_was_forgotten_is_in_no_answer(client: httpx2.Client) -> None:
+def test_forgotten_fact_is_in_no_response(client: httpx2.Client) -> None:
     fact = store(client, "a kingfisher by the weir")
     for _ in range(4):
         assert ["a kingfisher by the weir"] == contents(client, "kingfisher")
@@ -65,9 +65,7 @@ def test_what_was_forgotten_is_in_no_answer(client: httpx2.Client) -> None:
     assert [] == contents(client, "kingfisher")
 
 
-def test_a_key_that_another_process_revoked_gets_no_answer_though_it_asked_before(
-    shared_node: Node, client: httpx2.Client
-) -> None:
+def test_key_revoked_by_another_process_gets_no_cached_response(shared_node: Node, client: httpx2.Client) -> None:
     made = client.post("/v1/keys", json={"name": "guest", "scopes": ["read"]}).json()
     guest = {"authorization": f"Bearer {made['secret']}"}
     store(client, "a wren in the ivy")
@@ -82,7 +80,7 @@ def test_a_key_that_another_process_revoked_gets_no_answer_though_it_asked_befor
     assert 401 == refused.status_code
 
 
-def test_a_question_is_all_of_its_body_however_it_comes(client: httpx2.Client) -> None:
+def test_cache_key_covers_the_whole_chunked_body(client: httpx2.Client) -> None:
     store(client, "a grebe on its nest")
     asked = json.dumps({"query": "grebe", "project": "p", "mode": "text"}).encode()
     headers = {"content-type": "application/json"}
@@ -96,7 +94,7 @@ def test_a_question_is_all_of_its_body_however_it_comes(client: httpx2.Client) -
     assert [400, 415, 415] == [refused.status_code for refused in (in_parts, compressed, as_text)]
 
 
-def test_an_answer_is_for_the_key_the_project_and_the_agent_that_asked(client: httpx2.Client) -> None:
+def test_cache_is_separate_per_key_project_and_agent(client: httpx2.Client) -> None:
     made = client.post("/v1/keys", json={"name": "limited", "scopes": ["read"], "projects": ["other"]}).json()
     store(client, "a bittern in the reeds")
     params = {"query": "bittern", "mode": "text"}
@@ -108,7 +106,7 @@ def test_an_answer_is_for_the_key_the_project_and_the_agent_that_asked(client: h
         assert [1, 0, 0] == [len(answer["hits"]) for answer in (found, missing, limited)]
 
 
-def test_a_client_that_has_the_answer_is_told_so_each_time(client: httpx2.Client) -> None:
+def test_conditional_request_always_gets_304(client: httpx2.Client) -> None:
     store(client, "a dipper on a stone")
     params = {"query": "dipper", "project": "p", "mode": "text"}
     tag = client.get("/v1/search", params=params).headers["etag"]
@@ -118,7 +116,7 @@ def test_a_client_that_has_the_answer_is_told_so_each_time(client: httpx2.Client
     assert [304] * 4 == statuses
 
 
-def test_a_key_with_a_rate_pays_for_each_request(client: httpx2.Client) -> None:
+def test_cached_responses_count_against_the_rate_limit(client: httpx2.Client) -> None:
     made = client.post("/v1/keys", json={"name": "slow", "scopes": ["read"], "per_minute": 5}).json()
     params = {"query": "heron", "project": "p", "mode": "text"}
 
@@ -128,7 +126,7 @@ def test_a_key_with_a_rate_pays_for_each_request(client: httpx2.Client) -> None:
     assert 429 == statuses[-1]
 
 
-def test_questions_count_too_where_their_answers_are_empty(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_query_size_counts_against_the_cache_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(response_cache, "REPLIES_BYTES_MAX", 10_000)
     route = next(route for route in declared_routes(OPERATIONS) if route.path == "/v1/search" and route.method == "GET")
     caller = ApiKeyAccess("guest", EVERYTHING, None)

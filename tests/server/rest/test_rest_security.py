@@ -1,4 +1,4 @@
-"""Whoever has no key, or the wrong one, gets nothing: on every route that there is."""
+"""Every route refuses a missing or wrong API key."""
 
 import logging
 
@@ -43,7 +43,7 @@ def test_no_route_does_more_than_the_keys_scope(web: Web, scope: str) -> None:
 
 
 def test_a_key_is_looked_up_by_its_digest_alone(web: Web, monkeypatch: pytest.MonkeyPatch) -> None:
-    """How long that takes tells of a digest's beginning at most, and nobody can make a key for a digest."""
+    """Timing can reveal at most a prefix of the digest, from which no key can be derived."""
     looked_up = []
     read = api_key_cache._read
     monkeypatch.setattr(api_key_cache, "_read", lambda tx, hashed: looked_up.append(hashed) or read(tx, hashed))
@@ -54,7 +54,7 @@ def test_a_key_is_looked_up_by_its_digest_alone(web: Web, monkeypatch: pytest.Mo
     assert b"ctx_guess" not in b"".join(looked_up)
 
 
-def test_nothing_that_a_client_sends_makes_a_line_in_the_log(web: Web, caplog: pytest.LogCaptureFixture) -> None:
+def test_client_input_cannot_forge_log_lines(web: Web, caplog: pytest.LogCaptureFixture) -> None:
     forged = "x%0a2026-01-01T00:00:00Z error cortex forged"
 
     with caplog.at_level(logging.DEBUG, logger="cortex"):
@@ -67,11 +67,11 @@ def test_nothing_that_a_client_sends_makes_a_line_in_the_log(web: Web, caplog: p
 
 
 @pytest.mark.parametrize("path", ["/v1/facts/..%2f..%2fetc%2fpasswd", "/v1/facts/%2e%2e", "//v1/facts"])
-def test_a_path_leads_nowhere_else(web: Web, path: str) -> None:
+def test_path_traversal_is_refused(web: Web, path: str) -> None:
     assert web.ask("GET", path).status_code in {400, 404}
 
 
-def test_what_a_key_may_not_see_has_the_answer_of_what_is_not_there(web: Web) -> None:
+def test_inaccessible_and_missing_facts_look_the_same(web: Web) -> None:
     hidden = web.memory.store("The merger is called Aurora", project="board").id
     key = web.key(name="limited", scopes=["write"], projects=["work"]).secret
 
