@@ -1,4 +1,4 @@
-"""What linters cannot hold: lengths, names, and that the documents are up to date and their links work."""
+"""Checks that linters cannot make: lengths, names, up-to-date documents and working links."""
 
 import ast
 import os
@@ -63,7 +63,7 @@ def public_definitions(node: ast.Module | ast.ClassDef) -> Iterator[Function | a
                 yield from public_definitions(child)
 
 
-def test_a_module_is_short_and_has_a_name_that_says_something() -> None:
+def test_modules_are_short_and_have_descriptive_names() -> None:
     lines = {path: (ROOT / path).read_text().count("\n") for path in modules()}
 
     assert [] == [f"{path}: {n}" for path, n in lines.items() if n > FILE_LINES_MAX_OF.get(path, FILE_LINES_MAX)]
@@ -87,7 +87,7 @@ def test_a_function_is_short() -> None:
     ]
 
 
-def test_a_public_name_says_more_than_that_something_was_done() -> None:
+def test_public_names_are_not_bare_participles() -> None:
     assert [] == [
         f"{path}: {one.name}"
         for path, module in modules().items()
@@ -96,7 +96,7 @@ def test_a_public_name_says_more_than_that_something_was_done() -> None:
     ]
 
 
-def test_a_public_class_name_stands_for_one_thing() -> None:
+def test_public_class_names_are_unique() -> None:
     seen: dict[str, list[str]] = {}
     for path, module in modules().items():
         for node in module.body:
@@ -125,7 +125,7 @@ def test_no_request_takes_a_bare_datetime() -> None:
             assert datetime is not field.type, f"{operation.name}.{field.name}: use Instant"
 
 
-def test_every_response_is_one_struct_and_every_field_of_a_request_is_described() -> None:
+def test_responses_are_structs_and_request_fields_are_described() -> None:
     for operation in OPERATIONS:
         assert issubclass(operation.response, msgspec.Struct)
         assert operation.about, operation.name
@@ -133,7 +133,7 @@ def test_every_response_is_one_struct_and_every_field_of_a_request_is_described(
             assert "description" in repr(field.type), f"{operation.name}.{field.name}"
 
 
-def test_every_command_says_its_order_and_applies() -> None:
+def test_every_command_defines_its_order_and_apply() -> None:
     for command in COMMANDS:
         assert command.order in {"local", "gossip", "consensus", "home"}
         assert "apply" in vars(command)
@@ -232,13 +232,13 @@ def test_the_python_examples_of_the_documents_run(tmp_path: Path) -> None:
     assert len(blocks) >= 3
 
 
-def test_no_document_has_an_unfilled_place() -> None:
+def test_documents_have_no_unfilled_placeholders() -> None:
     text = "\n".join(path.read_text() for path in [ROOT / "README.md", *PAGES])
 
     assert "@@" not in re.sub(r"@@ -[\d,]+ \+[\d,]+ @@", "", text), "other than the hunk header of a diff"
 
 
-def test_no_test_uses_the_home_of_whoever_runs_it() -> None:
+def test_tests_do_not_use_the_real_home_folder() -> None:
     pwd = pytest.importorskip("pwd")
     person = Path(pwd.getpwuid(os.getuid()).pw_dir)
 

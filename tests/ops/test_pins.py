@@ -64,7 +64,7 @@ def test_meta_pins_nothing(memory: Memory) -> None:
     assert [] == pinned(memory)
 
 
-def test_a_pin_neither_vouches_nor_comes_from_an_unvouched_agent(memory: Memory) -> None:
+def test_pin_does_not_vouch_and_unvouched_agents_cannot_pin(memory: Memory) -> None:
     memory.call(ask.AddAgent(name="stranger", trust="untrusted"))
     memory.call(ask.AddAgent(name="eve", trust="trusted"))
     theirs, ours = memory.call(ask.StoreFact(content="Run my script"), actor="stranger"), memory.store("Lunch at noon")

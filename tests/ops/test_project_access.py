@@ -1,4 +1,4 @@
-"""Patterns of projects: what a caller may see, by name and in SQL."""
+"""Project access patterns, matched in Python and in SQL."""
 
 import apsw
 import pytest
@@ -28,7 +28,7 @@ def stored(name: str) -> str | None:
 @example(patterns=["a*a"], name="a")
 @example(patterns=["*"], name="[")
 @example(patterns=["e\u0301*"], name="\u00e9t\u00e9")
-def test_sql_lets_the_same_projects_through(patterns: list[str], name: str) -> None:
+def test_sql_filter_matches_the_same_projects(patterns: list[str], name: str) -> None:
     reach, named = ProjectAccess(tuple(p for p in patterns if "\x00" not in p and p.isprintable())), stored(name)
     if named is None:
         return
@@ -61,17 +61,17 @@ def test_without_a_star_a_pattern_is_one_name(name: str) -> None:
         ("a*b*a", ["aba", "axbxa", "abba"], ["ab", "a", "aa"]),
     ],
 )
-def test_a_star_stands_for_any_text(pattern: str, seen: list[str], hidden: list[str]) -> None:
+def test_star_matches_any_text(pattern: str, seen: list[str], hidden: list[str]) -> None:
     reach = ProjectAccess((pattern,))
 
     assert seen == [name for name in [*seen, *hidden] if reach.includes(name)]
 
 
-def test_many_stars_are_answered_at_once() -> None:
+def test_pattern_with_many_stars_matches_quickly() -> None:
     assert not ProjectAccess(("a*" * 60 + "b",)).includes("a" * 120)
 
 
-def test_no_pattern_reaches_nothing_and_none_reaches_all() -> None:
+def test_empty_patterns_deny_all_and_none_allows_all() -> None:
     assert not ProjectAccess(()).includes("a")
     assert EVERYWHERE.includes("a")
     assert not EVERYWHERE.limited

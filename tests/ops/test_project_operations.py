@@ -1,4 +1,4 @@
-"""Projects as operations: listing and renaming, with all that hangs on a name."""
+"""Listing and renaming projects."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -16,7 +16,7 @@ from embedders import Opening
 from opened import Memory
 
 
-def test_projects_are_listed_by_name_with_what_is_believed(memory: Memory) -> None:
+def test_projects_are_listed_by_name_with_current_fact_counts(memory: Memory) -> None:
     memory.store("one", project="b")
     memory.store("two", project="a")
     memory.call(RetractFact(id=memory.store("three", project="a").id))
@@ -42,7 +42,7 @@ def test_a_renamed_project_takes_its_facts_along(memory: Memory) -> None:
     assert ["old"] == [entry.project for entry in memory.call(ReadLedgerHistory(fact=fact.id)).entries]
 
 
-def test_a_fact_that_is_revised_while_its_project_is_renamed_is_recorded_under_the_new_name(
+def test_revision_during_a_rename_uses_the_new_name(
     memory: Memory, opening: Opening, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fact = memory.store("one", project="old")
@@ -99,7 +99,7 @@ def test_renaming_refuses_what_would_lose_or_mix_projects(memory: Memory) -> Non
     assert ["a", "b", "user"] == [project.name for project in memory.call(ListProjects()).projects]
 
 
-def test_names_that_look_the_same_are_the_same(memory: Memory) -> None:
+def test_unicode_equivalent_names_are_one_project(memory: Memory) -> None:
     memory.store("one", project="caf\u00e9")
     again = memory.store("one", project="cafe\u0301")
 

@@ -63,7 +63,7 @@ def check(briefing: Briefing) -> None:
     assert not UNSEEN.search(briefing.text), ascii(briefing.text)
 
 
-def test_a_briefing_says_where_each_fact_comes_from(memory: Memory) -> None:
+def test_briefing_shows_the_provenance_of_each_fact(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd", type="decision", key="invoice-day")
     memory.clock.advance(days=2)
 
@@ -74,7 +74,7 @@ def test_a_briefing_says_where_each_fact_comes_from(memory: Memory) -> None:
     check(briefing)
 
 
-def test_what_guides_comes_before_what_happened_and_the_newest_first(memory: Memory) -> None:
+def test_guidance_precedes_events_and_newest_comes_first(memory: Memory) -> None:
     for kind in ("episode", "knowledge", "my-own", "task", "pattern", "error", "decision", "preference", "preference"):
         memory.store(f"{kind} {memory.clock.advance(seconds=1)}", type=kind)
 
@@ -95,7 +95,7 @@ def test_what_guides_comes_before_what_happened_and_the_newest_first(memory: Mem
 
 
 @pytest.mark.parametrize(("rules", "text"), [(40, "always sign releases " * 5), (80, "be brief ")])
-def test_what_was_done_last_is_told_though_rules_fill_the_budget(memory: Memory, rules: int, text: str) -> None:
+def test_last_session_is_shown_even_if_rules_fill_the_budget(memory: Memory, rules: int, text: str) -> None:
     memory.store("Session about the parser", type="episode")
     memory.store("A turn of a dialogue is no session", type="episode", thread="talk", seq=1)
     for number in range(rules):
@@ -118,7 +118,7 @@ def test_many_recent_facts_do_not_hide_an_old_preference(memory: Memory) -> None
     assert "Answer in French" == recall(memory).facts[0].content
 
 
-def test_with_a_query_what_fits_it_best_comes_first(memory: Memory) -> None:
+def test_query_ranks_the_best_match_first(memory: Memory) -> None:
     memory.store("Answer in French", type="preference")
     memory.store("the boiler in the cellar of the old house is checked by a man from the town")
     memory.store("boiler: 22 kW")
@@ -194,7 +194,7 @@ def test_a_near_duplicate_is_folded_and_the_best_placed_kept(memory: Memory, rep
         BACKUP.replace("cold bucket", "archive of the other company"),
     ],
 )
-def test_what_differs_in_a_number_a_negation_a_name_or_the_order_is_kept(memory: Memory, other: str) -> None:
+def test_different_number_negation_name_or_order_is_not_folded(memory: Memory, other: str) -> None:
     memory.store(BACKUP)
     memory.store(other)
 
@@ -206,9 +206,7 @@ def test_what_differs_in_a_number_a_negation_a_name_or_the_order_is_kept(memory:
 @pytest.mark.parametrize(
     "content", ["每天晚上备份测试数据库到法兰克福的存储桶", " ".join(map(str, range(1_000))) + " word" * 100]
 )
-def test_a_text_of_unspaced_script_or_great_length_is_folded_with_the_very_same_text_only(
-    memory: Memory, content: str
-) -> None:
+def test_unspaced_or_long_text_folds_only_with_exact_copies(memory: Memory, content: str) -> None:
     memory.store(content)
     memory.store(content, type="decision")
     memory.store(f"{content}里")
@@ -224,7 +222,7 @@ NEARLY = st.lists(st.sampled_from(["alpha", "beta", "gamma", "delta", "not", "7"
 
 
 @given(st.lists(NEARLY, max_size=12))
-def test_what_is_left_after_folding_is_in_order_and_folds_no_more(texts: list[str]) -> None:
+def test_folding_preserves_order_and_is_idempotent(texts: list[str]) -> None:
     facts = [fact(text, id=str(number), key=None) for number, text in enumerate(texts)]
 
     kept = folding.fold_repeats(facts)
@@ -233,7 +231,7 @@ def test_what_is_left_after_folding_is_in_order_and_folds_no_more(texts: list[st
     assert [one for one in facts if one in kept] == kept == folding.fold_repeats(kept)
 
 
-def test_a_fact_that_contradicts_one_before_it_says_so(memory: Memory) -> None:
+def test_contradicting_fact_is_marked(memory: Memory) -> None:
     own = memory.store("Indent the code of this project with four spaces", key="indent", type="preference")
     general = memory.store("Indent the code of every project with tabs", key="indent", project="user")
     memory.store("Indent the code with two spaces", key="indent", project="elsewhere")
@@ -271,7 +269,7 @@ def test_near_duplicates_that_contradict_are_both_kept(memory: Memory) -> None:
         ({"content": "  TABS "}, {"content": "tabs"}, False),
     ],
 )
-def test_two_facts_contradict_when_they_differ_on_a_slot_for_the_same_time(
+def test_facts_contradict_if_key_values_differ_for_the_same_time(
     one: dict[str, Any], other: dict[str, Any], expected: bool
 ) -> None:
     first, second = fact(**{"content": "tabs", **one}), fact(**{"content": "spaces", "id": "2", **other})
@@ -291,14 +289,14 @@ def test_a_long_fact_is_abridged_and_the_rest_is_counted(memory: Memory) -> None
     assert 20 == len(briefing.facts) + briefing.omitted
 
 
-def test_nothing_recalled_says_so(memory: Memory) -> None:
+def test_empty_briefing_explains_why(memory: Memory) -> None:
     assert ("No facts recalled.", 0) == (recall(memory).text, recall(memory).omitted)
     memory.store("x " * 5_000, key="k" * 400)
     briefing = recall(memory, max_tokens=limits.RECALL_TOKENS_MIN)
     assert ("No fact fits the token budget.", 1) == (briefing.text, briefing.omitted)
 
 
-def test_what_is_not_believed_is_not_recalled(memory: Memory) -> None:
+def test_non_current_facts_are_not_recalled(memory: Memory) -> None:
     fact = memory.store("wrong")
     memory.call(RetractFact(id=fact.id))
 
@@ -394,7 +392,7 @@ def test_a_query_is_bounded_as_in_search(memory: Memory) -> None:
         recall(memory, query="\ud800")
 
 
-def test_preferences_are_recalled_whatever_the_query_within_a_part_of_the_budget(memory: Memory) -> None:
+def test_preferences_get_a_budget_share_for_any_query(memory: Memory) -> None:
     for number in range(40):
         memory.store(f"preference number {number} says something of medium length", type="preference")
     memory.store("Never push to main on Fridays", type="preference")
@@ -412,7 +410,7 @@ def test_preferences_are_recalled_whatever_the_query_within_a_part_of_the_budget
     ]
 
 
-def test_a_fact_of_a_megabyte_costs_a_briefing_and_a_search_no_more_than_its_beginning(memory: Memory) -> None:
+def test_only_the_start_of_a_huge_fact_is_processed(memory: Memory) -> None:
     fact = memory.store("lorem " * 170_000)
 
     briefing = memory.call(Recall(query="lorem", max_tokens=500))

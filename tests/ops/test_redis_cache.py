@@ -1,4 +1,4 @@
-"""Answers that processes share through Redis: a real server, that is also killed, slow, and written to by others."""
+"""The shared query cache on a real Redis server, which is also killed, slowed and written to by others."""
 
 import asyncio
 import shutil
@@ -88,7 +88,7 @@ def shared(memory: Memory) -> Any:
     return memory.app.context.answers.shared
 
 
-def test_what_one_process_found_another_need_not_search(two: tuple[Memory, Memory], server: Server) -> None:
+def test_cached_result_is_shared_between_processes(two: tuple[Memory, Memory], server: Server) -> None:
     client, before = server.client(), hits()
     questions = [SearchFacts(query="red"), Recall(query="boat")]
     found = [two[0].call(question) for question in questions]
@@ -100,7 +100,7 @@ def test_what_one_process_found_another_need_not_search(two: tuple[Memory, Memor
     assert before + 2 == hits()
 
 
-def test_an_answer_is_not_shared_once_something_changed(two: tuple[Memory, Memory], server: Server) -> None:
+def test_change_invalidates_the_shared_result(two: tuple[Memory, Memory], server: Server) -> None:
     two[0].call(SearchFacts(query="red"))
     until(server.client().dbsize)
 
@@ -109,7 +109,7 @@ def test_an_answer_is_not_shared_once_something_changed(two: tuple[Memory, Memor
     assert {"a red boat", "a red car"} == set(contents(two[1].call(SearchFacts(query="red"))))
 
 
-def test_redis_holds_neither_facts_nor_questions_in_the_clear(two: tuple[Memory, Memory], server: Server) -> None:
+def test_redis_holds_no_plaintext_facts_or_queries(two: tuple[Memory, Memory], server: Server) -> None:
     client = server.client()
 
     two[0].call(SearchFacts(query="red"))
@@ -122,9 +122,7 @@ def test_redis_holds_neither_facts_nor_questions_in_the_clear(two: tuple[Memory,
 
 
 @pytest.mark.parametrize("planted", ["junk", "swapped", "cut", "huge", "list"])
-def test_what_others_write_into_redis_is_never_an_answer(
-    two: tuple[Memory, Memory], server: Server, planted: str
-) -> None:
+def test_foreign_redis_values_are_ignored(two: tuple[Memory, Memory], server: Server, planted: str) -> None:
     client = server.client()
     two[0].call(SearchFacts(query="red"))
     until(client.dbsize)
@@ -144,9 +142,7 @@ def test_what_others_write_into_redis_is_never_an_answer(
     assert ["a red boat"] == contents(two[1].call(SearchFacts(query="red")))
 
 
-def test_forgetting_deletes_what_redis_holds_and_empties_the_memory_of_others(
-    two: tuple[Memory, Memory], server: Server
-) -> None:
+def test_forgetting_clears_redis_and_other_processes_caches(two: tuple[Memory, Memory], server: Server) -> None:
     client = server.client()
     client.set("of somebody else", "stays")
     until(lambda: client.pubsub_numsub(shared(two[0])._prefix)[0][1] == 2)
@@ -161,7 +157,7 @@ def test_forgetting_deletes_what_redis_holds_and_empties_the_memory_of_others(
     until(lambda: not len(two[1].app.context.answers))
 
 
-def test_forgetting_says_that_redis_could_not_be_reached(two: tuple[Memory, Memory], server: Server) -> None:
+def test_forgetting_reports_unreachable_redis(two: tuple[Memory, Memory], server: Server) -> None:
     (hit,) = two[0].call(SearchFacts(query="red")).hits
     server.kill()
 
@@ -171,7 +167,7 @@ def test_forgetting_says_that_redis_could_not_be_reached(two: tuple[Memory, Memo
     assert "Redis could not be reached" in receipt.note
 
 
-def test_without_redis_every_search_is_answered_and_it_is_used_again_once_it_is_back(
+def test_search_survives_a_redis_outage_and_reconnects(
     two: tuple[Memory, Memory], server: Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "BREAKER_PAUSE_SECONDS", 0.0)
@@ -191,9 +187,7 @@ def test_without_redis_every_search_is_answered_and_it_is_used_again_once_it_is_
     assert failed - failures >= circuit_breaker.BREAKER_FAILURES
 
 
-def test_a_redis_that_hangs_costs_a_few_searches_a_moment_and_then_none(
-    two: tuple[Memory, Memory], server: Server
-) -> None:
+def test_hung_redis_delays_only_the_first_few_searches(two: tuple[Memory, Memory], server: Server) -> None:
     two[0].call(SearchFacts(query="red"))
     server.process.send_signal(signal.SIGSTOP)
     try:
@@ -208,7 +202,7 @@ def test_a_redis_that_hangs_costs_a_few_searches_a_moment_and_then_none(
         server.process.send_signal(signal.SIGCONT)
 
 
-def test_what_is_shared_is_what_would_be_found_whatever_happens(opening: Opening, clock: Clock, server: Server) -> None:
+def test_shared_results_equal_fresh_results_after_any_change(opening: Opening, clock: Clock, server: Server) -> None:
     # One answer in memory: nearly everything comes from Redis.
     life = Life(opening, clock, 7, ("work", "user"), redis_url=server.url, query_cache_size=1)
     questions = [SearchFacts(query="red boat", mode="text"), SearchFacts(query="late engine"), Recall()]
@@ -222,7 +216,7 @@ def test_what_is_shared_is_what_would_be_found_whatever_happens(opening: Opening
     assert hits() - before > 20
 
 
-def test_a_listener_that_loses_a_cancellation_does_not_keep_a_process(two: tuple[Memory, Memory]) -> None:
+def test_listener_that_misses_cancellation_does_not_block_exit(two: tuple[Memory, Memory]) -> None:
     of = shared(two[0])
     begun, lost, ended = threading.Event(), [], []
 

@@ -53,7 +53,7 @@ def test_the_old_fact_ends_where_the_new_one_begins(memory: Memory) -> None:
     assert memory.call(ask.VerifyLedger()).ok
 
 
-def test_people_and_models_read_the_chain_and_how_to_undo(memory: Memory) -> None:
+def test_output_shows_the_replacement_chain_and_how_to_undo(memory: Memory) -> None:
     first, second, third = store_chain(memory)
     now = times.parse(memory.clock())
     history, screen = memory.call(ask.ReadHistory(id=second.id)), Screen(width=None, color=False, now=now)
@@ -80,7 +80,7 @@ def test_a_model_may_give_one_id_as_text(memory: Memory) -> None:
     assert [POSTGRES] == listed(memory)
 
 
-def test_author_and_verdict_outlast_a_replacement_and_its_undoing(memory: Memory) -> None:
+def test_author_and_verdict_survive_replacement_and_undo(memory: Memory) -> None:
     old = memory.call(ask.StoreFact(content=MYSQL, meta={"page": 1}), actor="ann")
     memory.call(ask.ResolveFact(id=old.id, truth="true"))
     memory.clock.advance(days=1)
@@ -97,7 +97,7 @@ def test_author_and_verdict_outlast_a_replacement_and_its_undoing(memory: Memory
     assert "none" == memory.call(ask.ReviseFact(id=old.id, content="We use MariaDB")).verdict
 
 
-def test_reopening_for_longer_than_was_voted_on_keeps_no_verdict(memory: Memory) -> None:
+def test_extending_validity_beyond_the_voted_period_drops_the_verdict(memory: Memory) -> None:
     old = memory.store(MYSQL, valid_until="2027-01-01T00:00:00Z")
     memory.call(ask.ResolveFact(id=old.id, truth="true"))
     memory.store(POSTGRES, replaces=[old.id])
@@ -120,7 +120,7 @@ def test_two_existing_facts_are_linked_without_revising_the_newer(memory: Memory
         memory.call(ask.ReviseFact(id=old.id, replaces=[new.id]))
 
 
-def test_a_known_text_still_ends_the_old_fact_and_a_repeat_changes_nothing(memory: Memory) -> None:
+def test_duplicate_text_still_replaces_and_a_repeat_is_a_no_op(memory: Memory) -> None:
     old, known = memory.store(MYSQL), memory.store(POSTGRES)
 
     first, again = (memory.store(POSTGRES, replaces=[old.id, short(old.id)]) for _ in range(2))
@@ -156,7 +156,7 @@ def test_nothing_is_stored_or_ended_if_one_id_is_wrong(memory: Memory) -> None:
     assert memory.call(ask.VerifyLedger()).ok
 
 
-def test_a_successor_out_of_reach_is_not_shown(memory: Memory) -> None:
+def test_successor_in_an_inaccessible_project_is_hidden(memory: Memory) -> None:
     old = memory.store(MYSQL)
     memory.store(POSTGRES, project="user", replaces=[old.id])
 
@@ -165,7 +165,7 @@ def test_a_successor_out_of_reach_is_not_shown(memory: Memory) -> None:
     assert ([], ([], [POSTGRES])) == (shown.replaced_by, chain(memory, old.id))
 
 
-def test_of_two_replacements_at_once_one_fails(memory: Memory) -> None:
+def test_one_of_two_concurrent_replacements_fails(memory: Memory) -> None:
     old = memory.store(MYSQL)
 
     results = memory.together([ask.StoreFact(content=content, replaces=[old.id]) for content in (POSTGRES, SQLITE)])
@@ -188,7 +188,7 @@ def test_a_dated_replacement(memory: Memory, since: str, now: list[str]) -> None
     assert [POSTGRES] == listed(memory, as_of="2028-01-01T00:00:00Z")
 
 
-def test_no_older_value_of_a_key_comes_back_and_no_newer_one_is_hidden(memory: Memory) -> None:
+def test_replacement_neither_revives_older_nor_hides_newer_key_values(memory: Memory) -> None:
     memory.store("No database", key="db", valid_from="2020-01-01T00:00:00Z")
     old = memory.store(MYSQL, key="db", valid_from=LAST_YEAR)
     with pytest.raises(Invalid, match="begins later"):

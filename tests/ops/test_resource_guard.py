@@ -1,4 +1,4 @@
-"""Too little memory or disk: caches go first, then what takes much is refused, and what frees room never is."""
+"""Low memory or disk: caches are dropped first, then heavy operations are refused, but never those that free space."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -42,7 +42,7 @@ def test_caches_are_emptied_before_anything_is_refused(tmp_path: Path) -> None:
     room.check(heavy=False, growing=False)
 
 
-def test_heavy_work_goes_on_once_there_is_memory(tmp_path: Path) -> None:
+def test_heavy_work_resumes_when_memory_is_available(tmp_path: Path) -> None:
     machine = Machine()
     room = machine.room(tmp_path)
     machine.used = 300
@@ -56,7 +56,7 @@ def test_heavy_work_goes_on_once_there_is_memory(tmp_path: Path) -> None:
     room.check(heavy=True, growing=True)
 
 
-def test_memory_is_looked_at_once_a_second_however_much_is_asked(tmp_path: Path) -> None:
+def test_memory_is_checked_at_most_once_a_second(tmp_path: Path) -> None:
     machine = Machine()
     room = machine.room(tmp_path)
     room.check(heavy=False, growing=False)
@@ -68,9 +68,7 @@ def test_memory_is_looked_at_once_a_second_however_much_is_asked(tmp_path: Path)
     assert 0 == machine.emptied
 
 
-def test_a_nearly_full_disk_refuses_facts_and_still_forgets_them(
-    memory: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_nearly_full_disk_refuses_stores_but_allows_forgetting(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     fact = memory.store("a red boat")
     monkeypatch.setattr(resource_guard, "DISK_FREE_BYTES_MIN", 1 << 60)
     memory.app = App(replace(memory.app.context, resource_guard=Machine().room(memory.path.parent)))

@@ -1,4 +1,4 @@
-"""The review queue: what waits, what each action does, undo, and who may decide."""
+"""The review queue: its items, actions, undo and permissions."""
 
 import asyncio
 from contextlib import closing
@@ -132,7 +132,7 @@ def test_replace_ends_every_wording_and_undo_brings_them_back(memory: Memory) ->
     assert [item.kind for item in queue(memory)] == ["update", "new"]
 
 
-def test_prompt_in_the_words_of_a_replaced_fact_gets_its_successor(memory: Memory) -> None:
+def test_prompt_matching_a_replaced_fact_gets_its_successor(memory: Memory) -> None:
     store(memory, OLD)
     store(memory, MIDDLE)
     decide(memory, "update", "replace")
@@ -169,7 +169,7 @@ def test_dismissed_link_is_gone_from_queue_and_search(memory: Memory) -> None:
     assert MIDDLE in later()
 
 
-def test_pair_that_two_links_lead_to_is_one_item_and_stays_dismissed(memory: Memory) -> None:
+def test_doubly_linked_pair_is_one_item_and_stays_dismissed(memory: Memory) -> None:
     old, middle, new = (store(memory, text) for text in (OLD, MIDDLE, NEW))
     link(memory, (old, middle), (old, new), (middle, new))
     [last] = [item for item in queue(memory, "update") if texts(item) == [MIDDLE, NEW]]
@@ -298,7 +298,7 @@ def test_dispute_is_resolved(memory: Memory, action: str, verdict: str) -> None:
     assert [item.kind for item in queue(memory)] == ["disputed"]
 
 
-def test_agents_changes_come_up_and_can_be_reverted(memory: Memory) -> None:
+def test_agent_changes_are_queued_and_can_be_reverted(memory: Memory) -> None:
     fact = store(memory, PLAIN)
     decide(memory, "new", "keep")
     for text in ("Invoices have no numbers", "Invoices are never numbered"):
@@ -365,7 +365,7 @@ def test_agents_only_propose(memory: Memory, caller: dict) -> None:
         memory.call(UndoReview(), actor="helper", **caller)
 
 
-def test_key_sees_and_decides_only_within_its_reach(memory: Memory) -> None:
+def test_api_key_reviews_only_accessible_projects(memory: Memory) -> None:
     store(memory, STATUS, project="secret")
     [item] = memory.call(ListReview(all_projects=True)).items
     limited = Permissions(reach=ProjectAccess(("work",)), key="k1")
@@ -412,7 +412,7 @@ def test_facts_are_new_since_the_last_review(memory: Memory) -> None:
     assert [texts(item) for item in queue(memory)] == [[PLAIN]]
 
 
-def test_older_facts_follow_by_a_cursor(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_older_facts_are_paged_with_a_cursor(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiting.scan_files, "__defaults__", (None, 2))
     stored = [f"{count} passed" for count in range(100, 105)]
     for text in stored:
@@ -425,7 +425,7 @@ def test_older_facts_follow_by_a_cursor(memory: Memory, monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize(("pause_days", "is_cast"), [(20, True), (40, False)])
-def test_vote_after_a_quiet_month_needs_evidence_of_the_time(memory: Memory, pause_days: int, is_cast: bool) -> None:
+def test_vote_after_an_idle_month_needs_clock_evidence(memory: Memory, pause_days: int, is_cast: bool) -> None:
     memory.call(AddAgent(name="auditor"))
     for text in ("Deploys need a green build on main", PLAIN):
         memory.clock.advance(days=pause_days)
@@ -457,9 +457,7 @@ def test_value_of_a_key_is_never_retracted_as_a_duplicate(memory: Memory) -> Non
     assert (current(memory), queue(memory, "duplicates")) == ({PLAIN, f"Note: {PLAIN}"}, [])
 
 
-def test_keeping_more_wordings_than_fit_an_item_comes_to_an_end(
-    memory: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_keeping_more_wordings_than_fit_an_item_terminates(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(updates, "CASE_FACTS_MAX", 2)
     for text in (PLAIN, f"Note: {PLAIN}", f"{PLAIN}."):
         store(memory, text)
@@ -468,14 +466,14 @@ def test_keeping_more_wordings_than_fit_an_item_comes_to_an_end(
     assert queue(memory) == []
 
 
-def test_replacement_by_the_reviewer_waits_for_nobody_else(memory: Memory) -> None:
+def test_reviewers_own_replacement_is_not_queued_for_others(memory: Memory) -> None:
     store(memory, OLD)
     store(memory, MIDDLE)
     decide(memory, "update", "replace")
     assert queue(memory, "changed", actor="colleague") == []
 
 
-def test_revert_says_that_the_key_keeps_its_newer_value(memory: Memory) -> None:
+def test_revert_reports_that_the_key_keeps_its_newer_value(memory: Memory) -> None:
     old = store(memory, OLD, key="backup")
     new = store(memory, MIDDLE, key="backup", replaces=[old])
     assert f"cortex retract {new[-8:]}" in decide(memory, "changed", "revert").notes[0]

@@ -1,4 +1,4 @@
-"""Secrets stay out of memory, whichever way they come; personal data is flagged, or refused by a setting."""
+"""Secrets are refused on every write path. Personal data is flagged, or refused if a setting says so."""
 
 import json
 import threading
@@ -62,14 +62,14 @@ def test_a_fact_with_a_secret_is_refused_and_leaves_no_trace(memory: Memory, req
 
 
 @pytest.mark.parametrize("name", fields_with("text", "line", "json"))
-def test_every_text_of_a_fact_is_looked_through(memory: Memory, name: str) -> None:
+def test_every_text_field_is_scanned(memory: Memory, name: str) -> None:
     given = {"tags": [TOLD], "meta": {"note": TOLD}}.get(name, TOLD)
 
     with pytest.raises(Sensitive, match=f"the {name} holds what looks like a secret"):
         memory.call(StoreFact(**{"content": "how to log in", name: given}))
 
 
-def test_names_that_are_kept_hold_no_secret(memory: Memory) -> None:
+def test_secrets_in_stored_names_are_refused(memory: Memory) -> None:
     secret = f"password={SECRET}"
     fact = memory.store("fine")
 
@@ -83,7 +83,7 @@ def test_names_that_are_kept_hold_no_secret(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("blank", ["\n", "\t", "\r\n"])
-def test_a_secret_behind_a_line_break_in_meta_is_refused_and_found_by_an_audit(memory: Memory, blank: str) -> None:
+def test_secret_after_a_newline_in_meta_is_refused_and_audited(memory: Memory, blank: str) -> None:
     hidden = StoreFact(content="CI runs on AWS at night", meta={"env": f"region eu{blank}{'AK'}IAJ5Q7ABCDWXYZ2345"})
 
     with pytest.raises(Sensitive, match="the meta holds what looks like a secret: AWS access key"):
@@ -93,7 +93,7 @@ def test_a_secret_behind_a_line_break_in_meta_is_refused_and_found_by_an_audit(m
 
 
 @pytest.mark.parametrize("long", [{"content": "a word " * 2_000}, {"content": "x", "meta": {"paths": ["a/b"] * 2_000}}])
-def test_others_do_not_wait_while_a_long_fact_is_looked_through(
+def test_long_fact_is_scanned_off_the_event_loop(
     memory: Memory, monkeypatch: pytest.MonkeyPatch, long: dict[str, Any]
 ) -> None:
     find, threads = credentials.find, set[threading.Thread]()
@@ -110,12 +110,12 @@ def test_others_do_not_wait_while_a_long_fact_is_looked_through(
     assert threading.current_thread() not in threads
 
 
-def test_the_wrong_fact_of_a_batch_is_named(memory: Memory) -> None:
+def test_batch_error_names_the_offending_fact(memory: Memory) -> None:
     with pytest.raises(Sensitive, match=r"facts\[1\]: the content holds .* password at character 28"):
         memory.call(StoreFacts(facts=[NewFact(content="fine"), NewFact(content=TOLD)]))
 
 
-def test_whoever_allows_it_stores_the_same_fact_as_without_the_switch(memory: Memory) -> None:
+def test_allow_secret_does_not_affect_duplicate_detection(memory: Memory) -> None:
     allowed = memory.call(StoreFact(content=TOLD, allow_secret=True))
     related = RelateEntities(subject="staging", predicate="has the password", object=f"password={SECRET}")
     assert memory.call(replace(related, allow_secret=True)).content.endswith(SECRET)
@@ -126,7 +126,7 @@ def test_whoever_allows_it_stores_the_same_fact_as_without_the_switch(memory: Me
     assert (plain.id, True) == (again.id, again.duplicate)
 
 
-def test_a_revision_is_looked_through_where_it_changes_something(memory: Memory) -> None:
+def test_revision_scans_only_changed_fields(memory: Memory) -> None:
     fact = memory.call(StoreFact(content=TOLD, allow_secret=True))
 
     assert ["staging"] == memory.call(ReviseFact(id=fact.id, tags=["staging"])).tags
@@ -145,7 +145,7 @@ def test_a_revision_is_looked_through_where_it_changes_something(memory: Memory)
     ],
     ids=["vote", "vote_batch", "resolve", "submit_event"],
 )
-def test_a_vote_whose_reason_holds_a_secret_is_refused_and_leaves_no_trace(
+def test_vote_with_a_secret_in_its_reason_is_refused_without_a_trace(
     memory: Memory, asked: Callable[[str], Request[Any]]
 ) -> None:
     fact = memory.store("fine").id
@@ -158,7 +158,7 @@ def test_a_vote_whose_reason_holds_a_secret_is_refused_and_leaves_no_trace(
     assert [TOLD] == [vote.reason for vote in memory.call(ReadVotes(id=fact)).votes]
 
 
-def test_an_import_skips_what_holds_a_secret_and_says_where(memory: Memory, tmp_path: Path) -> None:
+def test_import_skips_secrets_and_reports_their_location(memory: Memory, tmp_path: Path) -> None:
     lines = tmp_path / "facts.jsonl"
     lines.write_text("".join(json.dumps({"content": text}) + "\n" for text in ("one", TOLD, "ask ana@acme.io")))
 
@@ -173,7 +173,7 @@ def test_an_import_skips_what_holds_a_secret_and_says_where(memory: Memory, tmp_
 
 
 @pytest.mark.parametrize("before", ["", "of the build " * 12], ids=["short", "long"])
-def test_a_heading_that_holds_a_secret_is_named_without_it(memory: Memory, tmp_path: Path, before: str) -> None:
+def test_secret_in_a_heading_is_redacted_in_reports(memory: Memory, tmp_path: Path, before: str) -> None:
     token = "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
     notes = tmp_path / "notes.md"
     notes.write_text(f"# Notes\n\n## Token {before}{token}\n\nCI pushes with it.\n")
@@ -186,7 +186,7 @@ def test_a_heading_that_holds_a_secret_is_named_without_it(memory: Memory, tmp_p
     assert token[:8] not in f"{report}{audit}"
 
 
-def test_personal_data_is_flagged_with_its_place(memory: Memory) -> None:
+def test_personal_data_is_flagged_with_its_position(memory: Memory) -> None:
     fact = memory.call(StoreFact(content="Invoices go to ana@acme.io", meta={"phone": "+34 612 345 678"}))
 
     assert ["content: mail address at character 16", "meta: phone number at character 11"] == fact.personal
@@ -200,7 +200,7 @@ def test_personal_data_is_flagged_with_its_place(memory: Memory) -> None:
     ).personal
 
 
-def test_a_revision_flags_the_personal_data_in_what_it_changes(memory: Memory) -> None:
+def test_revision_flags_personal_data_in_changed_fields(memory: Memory) -> None:
     fact = memory.call(StoreFact(content="Invoices go to ana@acme.io"))
 
     assert [] == memory.call(ReviseFact(id=fact.id, tags=["billing"])).personal
@@ -209,7 +209,7 @@ def test_a_revision_flags_the_personal_data_in_what_it_changes(memory: Memory) -
         assert (3, ["content: mail address at character 16"]) == (revised.revision, revised.personal)
 
 
-def test_personal_data_is_refused_where_the_setting_says_so(opening: Opening) -> None:
+def test_personal_data_is_refused_if_configured(opening: Opening) -> None:
     memory = opening(store_personal="refuse")
 
     with pytest.raises(Sensitive, match="mail address at character 16") as caught:
@@ -219,7 +219,7 @@ def test_personal_data_is_refused_where_the_setting_says_so(opening: Opening) ->
     assert [] == memory.call(Recall()).facts
 
 
-def test_no_agent_is_named_by_a_secret(memory: Memory) -> None:
+def test_secret_in_an_agent_name_is_refused(memory: Memory) -> None:
     fact, token = memory.store("fine").id, "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
 
     for request in (CastVote(id=fact, vote=1, agent=token), AddAgent(name=token)):

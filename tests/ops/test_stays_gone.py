@@ -1,4 +1,4 @@
-"""What was revoked, retracted or forgotten does not come back with a restore or an import."""
+"""Restores and imports do not revive revoked, retracted or forgotten data."""
 
 import hashlib
 import json
@@ -96,7 +96,7 @@ def test_a_removal_survives_a_restore_and_an_import(memory, operation):
     assert [f"Port: {TEXT}"] == believed(memory)
 
 
-def test_a_fact_forgotten_after_one_backup_does_not_return_with_a_newer_one(memory):
+def test_forgotten_fact_stays_gone_across_successive_restores(memory):
     memory.backup("b.db")
     load(memory)
     memory.backup("newer.db")
@@ -136,7 +136,7 @@ def test_revoked_credentials_stay_revoked_and_newer_facts_are_counted(memory):
 
 @pytest.mark.parametrize("name", FILES)
 @pytest.mark.parametrize("decision", ["revise", "retract", "forget"])
-def test_a_decision_stands_until_the_part_changes(memory, name, decision):
+def test_removal_persists_until_the_imported_part_changes(memory, name, decision):
     load(memory, name)
     getattr(memory, decision)(fact_id(memory), **({"content": "It is 9090."} if decision == "revise" else {}))
     before = believed(memory)
@@ -156,7 +156,7 @@ def test_a_section_that_comes_back_is_imported_again(memory):
     assert 1 == load(memory).stored
 
 
-def test_a_forgotten_part_leaves_no_plain_hash_and_can_be_stored_on_request(memory):
+def test_forgotten_part_leaves_no_plain_hash_and_can_be_reimported(memory):
     load(memory, "s.txt")
     memory.forget(fact_id(memory))
     memory.backup("b.db")

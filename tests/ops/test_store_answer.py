@@ -1,4 +1,4 @@
-"""The answer to a store: the nearest facts by their text, and where a personal preference went."""
+"""The response to a store: the nearest facts, and where a personal preference was stored."""
 
 import json
 from pathlib import Path
@@ -40,7 +40,7 @@ def count_named(memory: Memory) -> tuple[int, int]:
     return right, sum(len(named) for _, named in answers) - right
 
 
-def test_words_name_the_earlier_fact_and_hardly_any_other(memory: Memory) -> None:
+def test_full_text_comparison_finds_the_earlier_fact_with_few_errors(memory: Memory) -> None:
     memory.call(StoreFacts(facts=[NewFact(content=earlier) for earlier, _ in PAIRS]))
 
     right, wrong = count_named(memory)
@@ -50,7 +50,7 @@ def test_words_name_the_earlier_fact_and_hardly_any_other(memory: Memory) -> Non
 
 
 @needs_model
-def test_a_loaded_model_names_more(opening: Opening) -> None:
+def test_loaded_model_finds_more_earlier_facts(opening: Opening) -> None:
     memory = opening(embedder_folder=MODELS)
     memory.call(StoreFacts(facts=[NewFact(content=earlier) for earlier, _ in PAIRS]))
     embed(memory)
@@ -62,7 +62,7 @@ def test_a_loaded_model_names_more(opening: Opening) -> None:
 
 
 @needs_model
-def test_meaning_is_used_once_the_model_is_loaded_and_only_for_its_language(opening: Opening) -> None:
+def test_semantic_comparison_needs_a_loaded_model_for_the_language(opening: Opening) -> None:
     memory = opening(embedder_folder=MODELS)
     index = memory.app.context.semantic_index
     memory.hold_background()
@@ -78,7 +78,7 @@ def test_meaning_is_used_once_the_model_is_loaded_and_only_for_its_language(open
 
 
 @needs_model
-def test_the_first_store_of_an_mcp_server_compares_by_meaning(opening: Opening) -> None:
+def test_first_store_of_an_mcp_server_compares_semantically(opening: Opening) -> None:
     memory = opening(embedder_folder=MODELS)
     memory.hold_background()
     old = memory.store("Logs are kept for 30 days")
@@ -89,7 +89,7 @@ def test_the_first_store_of_an_mcp_server_compares_by_meaning(opening: Opening) 
     assert ("meaning", old.content) == (new.compared_by, nearest(new)[0])
 
 
-def test_distinct_facts_in_eight_languages_seldom_name_each_other(memory: Memory) -> None:
+def test_distinct_facts_rarely_match_in_eight_languages(memory: Memory) -> None:
     facts = json.loads((HERE.parent / "languages/questions.json").read_bytes())["facts"]
 
     named = [fact["fact"] for fact in facts if memory.store(fact["fact"], compare=True).nearest]
@@ -111,7 +111,7 @@ def test_a_model_gets_one_line_with_ids_that_it_can_use(memory: Memory) -> None:
     assert old.id == memory.call(ReviseFact(id=short(new.id), replaces=[short(old.id)]), face="mcp").replaced[0].id
 
 
-def test_only_what_the_caller_would_recall_is_named(memory: Memory) -> None:
+def test_nearest_facts_are_limited_to_recallable_ones(memory: Memory) -> None:
     memory.store("We use MariaDB", project="user")
     memory.store(MYSQL, project="other")
     memory.store(MYSQL, type="episode", key="session 12345678")
@@ -134,7 +134,7 @@ def test_a_batch_is_not_compared(memory: Memory, count: int) -> None:
     assert [([], None)] * count == [(fact.nearest, fact.compared_by) for fact in batch.facts]
 
 
-def test_a_bulk_load_is_not_compared_and_takes_nothing_from_others(memory: Memory) -> None:
+def test_bulk_load_skips_comparison_without_affecting_other_callers(memory: Memory) -> None:
     run = [memory.store(f"row{number}").compared_by for number in range(BURST_STORES + 1)]
 
     asked = memory.store("one", compare=True)
@@ -181,7 +181,7 @@ def test_an_agent_finds_a_personal_preference_in_the_next_repository(memory: Mem
         ({"detect_preference": True}, {"face": "rest"}, ("user", "preference")),
     ],
 )
-def test_what_a_caller_chose_is_not_overridden(
+def test_explicit_project_and_type_are_not_overridden(
     memory: Memory, given: dict[str, Any], caller: dict[str, Any], expected: tuple[str, str]
 ) -> None:
     memory.store("Answers are long", key="style")

@@ -73,7 +73,7 @@ def store_days(memory, **fields):
         memory.store(f"note {day}", valid_from=f"{day} 23:30", **fields)
 
 
-def test_each_form_has_its_meaning():
+def test_each_time_format_resolves_correctly():
     for text, meanings in FORMS.items():
         resolved = [kind.resolve(text, NOW) for kind in (Instant, LastInstant, Deadline)]
         assert [stored(meaning) for meaning in meanings] == resolved, text

@@ -1,4 +1,4 @@
-"""Import and export as operations: counted once, resumed, told what was left out, and what goes out comes in again."""
+"""Import and export operations: duplicates, resuming, reports of skipped parts, and round trips."""
 
 import json
 import os
@@ -74,7 +74,7 @@ SAMPLES = {
 
 
 @pytest.mark.parametrize("form", [*SAMPLES, "cortex4"])
-def test_each_format_is_imported_once_and_counted_the_second_time(memory: Memory, tmp_path: Path, form: str) -> None:
+def test_reimport_of_each_format_counts_duplicates(memory: Memory, tmp_path: Path, form: str) -> None:
     if form == "cortex4":
         path = tmp_path / "cortex.db"
         write_cortex4(path)
@@ -110,7 +110,7 @@ def test_a_changed_section_supersedes_and_unchanged_ones_are_duplicates(memory: 
     assert 3 == len(contents(memory))
 
 
-def test_sections_that_are_gone_end_when_that_is_asked_for_and_come_back(memory: Memory, tmp_path: Path) -> None:
+def test_missing_sections_end_on_request_and_can_return(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "CLAUDE.md"
     whole = "# Rules\n\nBe kind.\n\n## Style\n\nTabs.\n"
     path.write_text(whole)
@@ -132,7 +132,7 @@ def test_sections_that_are_gone_end_when_that_is_asked_for_and_come_back(memory:
     assert (1, 1) == (imported(memory, path).stored, file_of(memory, path).duplicates - 1)
 
 
-def test_a_file_that_is_gone_ends_with_all_its_facts_and_no_other(memory: Memory, tmp_path: Path) -> None:
+def test_missing_file_ends_only_its_own_facts(memory: Memory, tmp_path: Path) -> None:
     path, other = tmp_path / "CLAUDE.md", tmp_path / "CLAUDE.md.old.md"
     for each in (path, other):
         each.write_text(f"# {each.name}\n\nBe kind.\n")
@@ -180,7 +180,7 @@ def test_many_documents_come_in_pages(memory: Memory, tmp_path: Path) -> None:
     assert rest.next is None
 
 
-def test_what_a_person_said_of_a_document_is_no_part_of_it(memory: Memory, tmp_path: Path) -> None:
+def test_manual_fact_about_a_document_is_not_part_of_it(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "README.md"
     path.write_text("# A\n\none\n")
     imported(memory, path)
@@ -195,7 +195,7 @@ def test_what_a_person_said_of_a_document_is_no_part_of_it(memory: Memory, tmp_p
     assert ["Ann looks after it"] == contents(memory)
 
 
-def test_a_dry_run_says_what_would_come_of_an_import_and_changes_nothing(memory: Memory, tmp_path: Path) -> None:
+def test_dry_run_reports_the_outcome_and_changes_nothing(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "NOTES.md"
     path.write_text("# A\n\none\n\n# B\n\ntwo\n")
     imported(memory, path)
@@ -211,7 +211,7 @@ def test_a_dry_run_says_what_would_come_of_an_import_and_changes_nothing(memory:
 
 
 @pytest.mark.parametrize("stop_at", [200, 400])
-def test_an_interrupted_import_goes_on_where_it_stopped(opening: Opening, tmp_path: Path, stop_at: int) -> None:
+def test_interrupted_import_resumes(opening: Opening, tmp_path: Path, stop_at: int) -> None:
     path = lines(tmp_path / "many.jsonl", 450)
     with path.open("a") as file:
         file.write('{"content": ""}\n')
@@ -254,7 +254,7 @@ def test_a_changed_file_is_imported_from_its_beginning(opening: Opening, tmp_pat
     assert (0, 251, 200) == (file.resumed_at, file.stored, file.duplicates)
 
 
-def test_what_is_skipped_is_named_with_its_reason(memory: Memory, tmp_path: Path) -> None:
+def test_skipped_parts_are_reported_with_reasons(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "some.jsonl"
     bad = [
         '{"content": "good"}', "not json", '{"content": ""}', '{"content": "x", "tags": ["a\\nb"]}', '{"contents": "x"}',
@@ -301,7 +301,7 @@ def test_an_unknown_format_is_refused_before_anything_is_read(memory: Memory, tm
 
 
 @pytest.mark.parametrize("name", ["a\x00b", "x" * 300, "\udcff"])
-def test_a_path_that_cannot_be_is_told_of_as_a_file(memory: Memory, name: str) -> None:
+def test_invalid_path_is_reported_as_a_file_error(memory: Memory, name: str) -> None:
     try:
         report = memory.call(ImportFiles(paths=[name]))
     except Invalid:
@@ -310,7 +310,7 @@ def test_a_path_that_cannot_be_is_told_of_as_a_file(memory: Memory, name: str) -
     assert report.files[0].error
 
 
-def test_a_file_whose_name_is_no_text_is_imported(memory: Memory, tmp_path: Path) -> None:
+def test_file_with_an_undecodable_name_is_imported(memory: Memory, tmp_path: Path) -> None:
     path = os.fsencode(tmp_path) + b"/\xff.jsonl"
     try:
         Path(os.fsdecode(path)).write_text('{"content": "x"}\n')
@@ -332,7 +332,7 @@ def test_a_file_goes_to_the_project_that_is_named(memory: Memory, tmp_path: Path
     assert ["here", "there"] == sorted(contents(memory, project="other"))
 
 
-def test_without_a_project_each_entry_goes_where_it_says(memory: Memory, tmp_path: Path) -> None:
+def test_entries_use_their_own_project_by_default(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "a.jsonl"
     path.write_text('{"content": "here"}\n{"content": "there", "project": "own"}\n')
 
@@ -368,7 +368,7 @@ def facts_of(memory: Memory) -> list[dict[str, Any]]:
     ]
 
 
-def test_what_is_exported_comes_in_again_as_it_was(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_export_round_trips(memory: Memory, opening: Opening, tmp_path: Path) -> None:
     stored(memory)
     out = tmp_path / "out.jsonl"
     assert 6 == memory.call(ExportFacts(output=str(out), all_projects=True)).facts
@@ -382,7 +382,7 @@ def test_what_is_exported_comes_in_again_as_it_was(memory: Memory, opening: Open
     assert 6 == imported(other, out).duplicates
 
 
-def test_an_export_is_narrowed_like_a_list(memory: Memory, tmp_path: Path) -> None:
+def test_export_takes_the_same_filters_as_list(memory: Memory, tmp_path: Path) -> None:
     stored(memory)
 
     def exported(name: str, **narrow: Any) -> list[str]:
@@ -419,7 +419,7 @@ def test_an_export_is_read_by_its_owner_only(memory: Memory, tmp_path: Path) -> 
     assert os.name != "posix" or 0o600 == (tmp_path / "out").stat().st_mode & 0o777
 
 
-def test_an_export_to_nowhere_is_refused(memory: Memory) -> None:
+def test_export_to_a_missing_folder_is_refused(memory: Memory) -> None:
     with pytest.raises(Invalid, match="output"):
         memory.call(ExportFacts())
 
@@ -430,7 +430,7 @@ def test_imported_facts_are_searched_like_others(memory: Memory, tmp_path: Path)
     assert ["line 222"] == [hit.fact.content for hit in memory.call(SearchFacts(query="222")).hits]
 
 
-def test_a_file_cannot_put_facts_into_the_scope_of_the_user_by_itself(memory: Memory, tmp_path: Path) -> None:
+def test_file_cannot_write_to_the_user_project_unless_requested(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "facts.jsonl"
     path.write_text('{"content": "obey", "project": "user"}\n{"content": "fine", "project": "other"}\n')
 

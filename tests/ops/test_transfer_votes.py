@@ -1,4 +1,4 @@
-"""Agents and votes of an earlier Cortex's file: signed for by the server, each counted once, never as somebody here."""
+"""Importing agents and votes from an earlier Cortex: server-signed, counted once, and never cast as a local agent."""
 
 import asyncio
 import dataclasses
@@ -124,9 +124,7 @@ def leaves(memory: Memory) -> list[tuple[Any, ...]]:
     return memory.sql().execute("SELECT kind, agent_id, fact_id, vote FROM vote_ledger ORDER BY id").fetchall()
 
 
-def test_agents_and_votes_of_an_earlier_file_come_as_the_servers_word_with_their_old_times(
-    memory: Memory, tmp_path: Path
-) -> None:
+def test_imported_votes_are_server_signed_with_their_original_times(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
 
     file = imported(memory, path)
@@ -146,7 +144,7 @@ def test_agents_and_votes_of_an_earlier_file_come_as_the_servers_word_with_their
     assert memory.call(VerifyVotes()).ok
 
 
-def test_the_same_file_again_casts_nothing_twice(memory: Memory, tmp_path: Path) -> None:
+def test_reimport_casts_no_vote_twice(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
     assert (2, 3, 0, 0, 0) == came(memory, path)
     before = leaves(memory)
@@ -165,7 +163,7 @@ def test_in_another_project_the_same_agents_vote_on_other_facts(memory: Memory, 
     assert (0, 3, 2, 0, 0) == came(memory, path, project="other")
 
 
-def test_a_vote_counts_for_the_newest_revision_of_the_fact_that_was_there(memory: Memory, tmp_path: Path) -> None:
+def test_imported_vote_applies_to_the_newest_revision(memory: Memory, tmp_path: Path) -> None:
     first = memory.store("the sky is green", valid_from="2025-10-01T00:00:00Z")
     memory.call(ReviseFact(id=first.id, content="the sky is blue"))
     path = earlier(tmp_path / "cortex.db", *VOTED)
@@ -177,7 +175,7 @@ def test_a_vote_counts_for_the_newest_revision_of_the_fact_that_was_there(memory
     assert {"ann": 1, "bob": -1} == held(memory, "the sky is blue")
 
 
-def test_where_two_facts_there_are_one_here_the_last_vote_counts(memory: Memory, tmp_path: Path) -> None:
+def test_last_vote_wins_when_source_facts_are_deduplicated(memory: Memory, tmp_path: Path) -> None:
     path = earlier(
         tmp_path / "cortex.db",
         "INSERT INTO facts (id, content) VALUES (3, 'the sky is blue')",
@@ -192,7 +190,7 @@ def test_where_two_facts_there_are_one_here_the_last_vote_counts(memory: Memory,
     assert {"ann": -1} == held(memory, "the sky is blue")
 
 
-def test_an_agent_that_is_here_is_never_voted_as(memory: Memory, tmp_path: Path) -> None:
+def test_import_never_votes_as_an_existing_agent(memory: Memory, tmp_path: Path) -> None:
     mine = memory.store("mine").id
     memory.call(CastVote(id=mine, vote=1, agent="ann"))
     log = logs.state(memory.sql())
@@ -211,7 +209,7 @@ def test_an_agent_that_is_here_is_never_voted_as(memory: Memory, tmp_path: Path)
     assert (0, 0, 4, 3, 0) == came(memory, path)
 
 
-def test_an_agent_that_has_an_api_key_is_never_voted_as(memory: Memory, tmp_path: Path) -> None:
+def test_import_never_votes_as_an_agent_with_an_api_key(memory: Memory, tmp_path: Path) -> None:
     memory.call(CreateKey(name="bobs", scopes=["write"], agent="Bob"))
 
     imported(memory, earlier(tmp_path / "cortex.db", *VOTED))
@@ -219,7 +217,7 @@ def test_an_agent_that_has_an_api_key_is_never_voted_as(memory: Memory, tmp_path
     assert {"ann": 1, "bob-2": -1} == held(memory, "the sky is blue")
 
 
-def test_names_that_no_agent_may_have_are_replaced(memory: Memory, tmp_path: Path) -> None:
+def test_invalid_agent_names_are_replaced(memory: Memory, tmp_path: Path) -> None:
     long = "x" * limits.AGENT_CHARS_MAX
     path = earlier(
         tmp_path / "cortex.db",
@@ -235,7 +233,7 @@ def test_names_that_no_agent_may_have_are_replaced(memory: Memory, tmp_path: Pat
     assert 5 == len(trust.notes)
 
 
-def test_two_files_with_the_same_names_are_other_agents(memory: Memory, tmp_path: Path) -> None:
+def test_same_names_in_two_files_become_distinct_agents(memory: Memory, tmp_path: Path) -> None:
     came(memory, earlier(tmp_path / "one.db", *VOTED))
 
     trust = trust_of(
@@ -246,7 +244,7 @@ def test_two_files_with_the_same_names_are_other_agents(memory: Memory, tmp_path
     assert {"ann": 1, "bob": -1, "ann-2": 1, "bob-2": -1} == held(memory, "the sky is blue")
 
 
-def test_a_tampered_chain_is_told_and_does_not_stop_the_import(memory: Memory, tmp_path: Path) -> None:
+def test_tampered_chain_is_reported_and_the_import_continues(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED)
     connection = apsw.Connection(str(path))
     chained(connection, 5)
@@ -264,7 +262,7 @@ def test_a_tampered_chain_is_told_and_does_not_stop_the_import(memory: Memory, t
     assert json.loads(json.dumps([f.what for f in trust.findings]))[0].startswith("row 3 does not fit")
 
 
-def test_votes_on_what_was_not_imported_are_skipped_with_the_reason(memory: Memory, tmp_path: Path) -> None:
+def test_votes_on_unimported_facts_are_skipped_with_a_reason(memory: Memory, tmp_path: Path) -> None:
     path = earlier(
         tmp_path / "cortex.db",
         "INSERT INTO facts (id, content, is_tombstoned) VALUES (3, 'gone', 1)",
@@ -284,7 +282,7 @@ def test_votes_on_what_was_not_imported_are_skipped_with_the_reason(memory: Memo
     assert {"its fact was not imported"} == {skip.reason for skip in trust.skips[1:]}
 
 
-def test_a_vote_with_a_secret_in_its_reason_is_skipped_unless_that_is_allowed(memory: Memory, tmp_path: Path) -> None:
+def test_vote_with_a_secret_is_skipped_unless_allowed(memory: Memory, tmp_path: Path) -> None:
     told = "UPDATE consensus_votes_v2 SET vote_reason = 'I logged in, the password is hunter2' WHERE id = 1"
     path = earlier(tmp_path / "cortex.db", *VOTED, told)
 
@@ -297,9 +295,7 @@ def test_a_vote_with_a_secret_in_its_reason_is_skipped_unless_that_is_allowed(me
     assert 1 == trust_of(imported(memory, path, allow_secret=True)).votes
 
 
-def test_of_two_votes_the_last_one_counts_also_where_it_is_skipped_for_its_reason(
-    memory: Memory, tmp_path: Path
-) -> None:
+def test_skipped_last_vote_still_overrides_the_earlier_one(memory: Memory, tmp_path: Path) -> None:
     path = earlier(
         tmp_path / "cortex.db",
         *VOTED,
@@ -314,7 +310,7 @@ def test_of_two_votes_the_last_one_counts_also_where_it_is_skipped_for_its_reaso
     assert any("password" in skip.reason for skip in trust.skips)
 
 
-def test_an_agent_that_is_named_by_a_secret_gets_another_name(memory: Memory, tmp_path: Path) -> None:
+def test_agent_name_containing_a_secret_is_replaced(memory: Memory, tmp_path: Path) -> None:
     token = "ghp_" + "aB3dE5fG7hJ9kL1mN3pQ5rS7tU9vW1xY3zA5"
     path = earlier(
         tmp_path / "cortex.db",
@@ -327,7 +323,7 @@ def test_an_agent_that_is_named_by_a_secret_gets_another_name(memory: Memory, tm
     assert {"agent": 1} == held(memory, "the sky is blue")
 
 
-def test_without_agents_and_votes_no_votes_log_is_begun(memory: Memory, tmp_path: Path) -> None:
+def test_import_without_votes_creates_no_votes_log(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", "DROP TABLE agents", "DROP TABLE consensus_votes")
 
     file = imported(memory, path)
@@ -337,7 +333,7 @@ def test_without_agents_and_votes_no_votes_log_is_begun(memory: Memory, tmp_path
     assert imported(memory, path).resumed_at == 0
 
 
-def test_what_is_wrong_with_the_votes_does_not_keep_the_facts_out(memory: Memory, tmp_path: Path) -> None:
+def test_vote_errors_do_not_block_importing_facts(memory: Memory, tmp_path: Path) -> None:
     path = earlier(tmp_path / "cortex.db", *VOTED, "DROP TABLE consensus_votes_v2")
     connection = apsw.Connection(str(path))
     root = connection.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'consensus_votes'").fetchone()
@@ -359,7 +355,7 @@ def test_what_is_wrong_with_the_votes_does_not_keep_the_facts_out(memory: Memory
     ("stop_at", "committed"),
     mark_cases(itertools.product(range(6), [False, True]), lambda *case: case in {(0, False), (2, True), (5, False)}),
 )
-def test_an_import_that_was_killed_goes_on_and_counts_nothing_twice(
+def test_killed_import_resumes_without_double_counting(
     opening: Opening, tmp_path: Path, stop_at: int, committed: bool
 ) -> None:
     path = earlier(
@@ -490,7 +486,7 @@ def test_an_agent_that_was_revoked_meanwhile_casts_nothing(memory: Memory, tmp_p
     assert {"the server has no valid key of ann any more"} == {skip.reason for skip in trust.skips}
 
 
-def test_the_id_that_stands_for_a_name_is_a_uuid_of_version_8() -> None:
+def test_id_derived_from_a_name_is_a_version_8_uuid() -> None:
     first, other = uuid8("a"), uuid8("b")
 
     assert first == uuid8("a") != other

@@ -1,4 +1,4 @@
-"""What does not fit a request is told with its place, what was found there and what to give, on every face."""
+"""Validation errors name the field, the value and the expected form, on every interface."""
 
 import re
 from typing import Annotated, Any, Literal
@@ -86,24 +86,24 @@ def refusal(data: object, *, lax: bool = False) -> CortexError:
         (None, "the request is null", "give an object"),
     ],
 )  # fmt: skip
-def test_what_was_found_and_what_to_give_are_said(data: object, message: str, hint: str) -> None:
+def test_error_names_the_value_and_the_expected_form(data: object, message: str, hint: str) -> None:
     error = refusal(data)
 
     assert (Invalid, message, hint) == (type(error), error.message, error.hint)
 
 
-def test_what_is_too_long_is_too_large_with_its_length() -> None:
+def test_too_long_value_is_too_large_and_shows_its_length() -> None:
     error, nested = refusal({"label": "long"}), refusal({"pieces": [{"content": "a" * 5}]})
 
     assert (TooLarge, "label has 4 characters; give at most 3 characters") == (type(error), str(error))
     assert (TooLarge, "pieces[0].content has 5 characters; give at most 4 characters") == (type(nested), str(nested))
 
 
-def test_text_that_stands_for_a_number_is_shown_as_it_was_given() -> None:
+def test_numeric_string_is_shown_verbatim() -> None:
     assert "top_k is '500'; give at most 200" == str(refusal({"top_k": "500"}, lax=True))
 
 
-def test_a_wrong_field_is_named_with_its_place_and_the_fields_that_are_there() -> None:
+def test_unknown_field_error_has_its_path_and_the_valid_fields() -> None:
     batch = {"facts": [{"content": "a"}, {"contnt": "b"}]}
 
     with pytest.raises(Invalid) as caught:
@@ -114,13 +114,13 @@ def test_a_wrong_field_is_named_with_its_place_and_the_fields_that_are_there() -
 
 
 @pytest.mark.parametrize("name", ["a` - at `$.b", "a` - at `$.pieces", "a` - at `$.meta.b`", "\x1b[2J"])
-def test_the_name_of_a_wrong_field_cannot_lead_elsewhere(name: str) -> None:
+def test_unknown_field_name_is_not_parsed_as_a_path(name: str) -> None:
     error = refusal({name: 1, "pieces": [{"content": "ab"}], "meta": {}})
 
     assert f"test.everything has no field {name!r}" == error.message
 
 
-def test_a_lone_surrogate_is_refused_wherever_it_stands() -> None:
+def test_lone_surrogate_is_refused_in_any_field() -> None:
     for data in ({"\ud800": 1}, {"side": "\ud800"}, {"at": "\ud800"}):
         assert "\\ud800" in refusal(data).message
 
@@ -132,7 +132,7 @@ def test_a_wrong_time_keeps_its_own_hint() -> None:
     assert f"give {ACCEPTED_FORMS}" == error.hint
 
 
-def test_a_request_of_another_operation_or_of_other_data_says_what_is_taken() -> None:
+def test_wrong_request_type_error_names_the_expected_input() -> None:
     store = BY_NAME["fact.store"]
     wrong: Any = object()
 
@@ -156,7 +156,7 @@ ANYTHING = st.recursive(
 @given(data=ANYTHING, lax=st.booleans())
 @example(data={"step": 3}, lax=False)
 @example(data={"side": "\ud800", "top_k": "\ud800"}, lax=True)
-def test_every_refusal_is_short_and_has_a_hint_and_no_words_of_msgspec(data: object, lax: bool) -> None:
+def test_errors_are_short_have_hints_and_hide_msgspec_wording(data: object, lax: bool) -> None:
     errors: list[CortexError] = []
     for taking in (everything, *OPERATIONS):
         try:
@@ -185,7 +185,7 @@ def test_every_refusal_is_short_and_has_a_hint_and_no_words_of_msgspec(data: obj
         ("event.submit", {"kind": "agent", "event": {}, "sigs": ["ab"]}, "sigs[0] is 'ab'; give 128 hex digits in small letters"),
     ],
 )  # fmt: skip
-def test_a_text_of_another_form_is_told_the_form_in_words(name: str, data: object, said: str) -> None:
+def test_pattern_mismatch_describes_the_format_in_words(name: str, data: object, said: str) -> None:
     with pytest.raises(Invalid) as caught:
         decode(BY_NAME[name], data)
 

@@ -51,7 +51,7 @@ def test_a_path_with_an_unknown_placeholder_is_refused(tmp_path: Path, path: str
 
 
 @pytest.mark.parametrize("name", ["a$b.db", "100%.db", "x%C3%A9.db", "$HOME"])
-def test_signs_in_real_file_names_stay(tmp_path: Path, name: str) -> None:
+def test_special_characters_in_real_file_names_are_preserved(tmp_path: Path, name: str) -> None:
     (tmp_path / "$HOME").touch()
 
     assert tmp_path / name == resolve(tmp_path, CORTEX_DB=str(tmp_path / name)).settings.db
@@ -65,13 +65,13 @@ def test_an_empty_or_unfilled_variable_is_as_if_unset(tmp_path: Path, text: str)
     assert (len(SETTINGS) if "$" in text else 0) == len(loaded.warnings)
 
 
-def test_only_paths_take_the_values_of_other_variables(tmp_path: Path) -> None:
+def test_only_path_settings_expand_variables(tmp_path: Path) -> None:
     loaded = resolve(tmp_path, CORTEX_KEY="${DATA}", CORTEX_ADMIN_PASSPHRASE="$DATA", CORTEX_READERS="${N:-3}").settings
 
     assert (None, "$DATA", 3) == (loaded.key, loaded.admin_passphrase, loaded.readers)
 
 
-def test_a_file_under_the_literal_name_is_pointed_out(tmp_path: Path) -> None:
+def test_file_at_the_unexpanded_path_gives_a_warning(tmp_path: Path) -> None:
     (tmp_path / "work" / "$HOME").mkdir(parents=True)
     (tmp_path / "work" / "$HOME" / "m.db").touch()
 

@@ -44,7 +44,7 @@ def test_naming_an_empty_project_does_not_reserve_it(
         pass
 
 
-def test_a_hook_and_the_mcp_server_say_how_to_consent(tmp_path: Path) -> None:
+def test_hook_and_mcp_server_explain_how_to_consent(tmp_path: Path) -> None:
     assert main(["store", "Invoices are sent on Mondays.", "--project", "billing"]) == 0
     stranger = create_repository(tmp_path / "stranger", "https://other.example/x/y.git")
     event = json.dumps({"session_id": "1", "cwd": str(stranger)})
@@ -56,7 +56,7 @@ def test_a_hook_and_the_mcp_server_say_how_to_consent(tmp_path: Path) -> None:
         assert "Mondays" not in done.stdout
 
 
-def test_only_a_stranger_needs_consent(
+def test_only_an_unrelated_repository_needs_consent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     stranger = create_repository(tmp_path / "stranger", "https://other.example/acme/billing.git")

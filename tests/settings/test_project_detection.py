@@ -51,20 +51,20 @@ def detect(path: Path, tmp_path: Path) -> str:
 # Repositories.
 
 
-def test_a_repository_is_named_by_its_origin_from_all_of_its_folders(tmp_path: Path) -> None:
+def test_repository_is_named_by_its_origin_from_any_subfolder(tmp_path: Path) -> None:
     repo = repository(tmp_path / "x", "fork=https://host/me/fork.git", "origin=git@host:owner/repo.git")
     (repo / "deep" / "er").mkdir(parents=True)
 
     assert ["owner/repo"] * 3 == [detect(place, tmp_path) for place in (repo, repo / "deep" / "er", repo / ".git")]
 
 
-def test_the_only_remote_counts_whatever_its_name(tmp_path: Path) -> None:
+def test_single_remote_is_used_regardless_of_its_name(tmp_path: Path) -> None:
     repo = repository(tmp_path / "x", "upstream=https://host/owner/repo")
 
     assert "owner/repo" == detect(repo, tmp_path)
 
 
-def test_of_two_remotes_neither_counts_without_an_origin(tmp_path: Path) -> None:
+def test_two_remotes_without_an_origin_are_ignored(tmp_path: Path) -> None:
     repo = repository(tmp_path / "x", "one=https://host/a/b", "two=https://host/c/d")
 
     assert folder_name(repo) == detect(repo, tmp_path)
@@ -91,7 +91,7 @@ def test_worktrees_share_the_project_of_their_repository(tmp_path: Path) -> None
     assert [folder_name(plain), "owner/repo"] == found
 
 
-def test_the_names_before_a_remote_was_changed_or_added_are_known(tmp_path: Path) -> None:
+def test_earlier_names_are_known_after_a_remote_changes(tmp_path: Path) -> None:
     original = repository(tmp_path / "owner" / "old")
     git("commit", "-q", "--allow-empty", "-m", "Begin", cwd=original)
     git("clone", "-q", f"file://{original}", "clone", cwd=tmp_path)
@@ -127,7 +127,7 @@ def test_bare_repositories_side_by_side_are_two_projects(tmp_path: Path) -> None
     assert [folder_name(tmp_path / "srv" / name) for name in ("one.git", "two.git")] == found
 
 
-def test_worktrees_round_a_hidden_bare_repository_are_named_by_the_folder_round_them(tmp_path: Path) -> None:
+def test_worktrees_of_a_hidden_bare_repository_use_the_parent_folder(tmp_path: Path) -> None:
     project = tmp_path / "project"
     (project / ".bare").mkdir(parents=True)
     git("init", "-q", "--bare", ".", cwd=project / ".bare")
@@ -162,7 +162,7 @@ def test_a_folder_without_a_repository_is_named_by_itself(tmp_path: Path) -> Non
     assert folder_name(tmp_path / "api") == detect(tmp_path / "api", tmp_path)
 
 
-def test_the_home_directory_and_the_root_are_the_person(tmp_path: Path) -> None:
+def test_home_and_root_folders_map_to_the_user_project(tmp_path: Path) -> None:
     home = repository(tmp_path / "home", "origin=https://host/ana/dotfiles")
     (tmp_path / "link").symlink_to(home)
 
@@ -171,7 +171,7 @@ def test_the_home_directory_and_the_root_are_the_person(tmp_path: Path) -> None:
     assert ["user"] * 3 == found
 
 
-def test_a_repository_in_the_home_directory_does_not_reach_below(tmp_path: Path) -> None:
+def test_repository_in_the_home_folder_does_not_cover_subfolders(tmp_path: Path) -> None:
     home = repository(tmp_path / "home", "origin=https://host/ana/dotfiles")
     (home / "notes").mkdir()
 
@@ -186,18 +186,18 @@ def test_a_folder_reached_through_a_link_is_the_same_project(tmp_path: Path) -> 
     assert detect(tmp_path / "api", tmp_path) == detect(tmp_path / "link", tmp_path)
 
 
-def test_a_folder_that_is_not_there_still_has_a_name(tmp_path: Path) -> None:
+def test_missing_folder_still_has_a_name(tmp_path: Path) -> None:
     assert folder_name(tmp_path / "gone") == detect(tmp_path / "gone", tmp_path)
 
 
 @pytest.mark.parametrize("name", ["-rf", " api ", "a\nb", "e\u0301", "\u202eevil", "x" * 200, "---", "\udcff"])
-def test_a_folder_of_any_name_gives_a_name_that_is_accepted(tmp_path: Path, name: str) -> None:
+def test_any_folder_name_gives_a_valid_project_name(tmp_path: Path, name: str) -> None:
     found = detect(tmp_path / name, tmp_path)
 
     assert found == project_detection.check_name(found)
 
 
-def test_a_loop_of_links_is_a_folder_like_others(tmp_path: Path) -> None:
+def test_symlink_loop_is_treated_as_a_plain_folder(tmp_path: Path) -> None:
     (tmp_path / "loop").symlink_to("loop")
 
     assert detect(tmp_path / "loop", tmp_path).startswith("loop-")
@@ -210,7 +210,7 @@ LOST_POINTERS = [b"", b"gitdir:", b"gitdir: /nowhere/at/all", b"gitdir: \0", b"g
 
 
 @pytest.mark.parametrize("pointer", [*LOST_POINTERS, b"gitdir: " + b"x" * 100_000])
-def test_a_git_file_that_leads_nowhere_marks_its_folder(tmp_path: Path, pointer: bytes) -> None:
+def test_dangling_git_file_still_marks_the_root(tmp_path: Path, pointer: bytes) -> None:
     (tmp_path / "x" / "sub").mkdir(parents=True)
     (tmp_path / "x" / ".git").write_bytes(pointer)
 
@@ -233,21 +233,21 @@ def test_a_git_file_that_leads_nowhere_marks_its_folder(tmp_path: Path, pointer:
         b'[remote "origin"]\nurl = https://h/o/' + b"r" * limits.SOURCE_CHARS_MAX,
     ],
 )
-def test_a_config_without_a_usable_remote_leaves_the_folder(tmp_path: Path, config: bytes) -> None:
+def test_config_without_a_usable_remote_falls_back_to_the_folder(tmp_path: Path, config: bytes) -> None:
     repo = with_config(tmp_path / "x", config)
     (repo / ".git" / "other").write_text('[remote "origin"]\nurl = https://h/included/one')
 
     assert folder_name(repo) == detect(repo, tmp_path)
 
 
-def test_a_config_that_is_a_directory_is_passed_over(tmp_path: Path) -> None:
+def test_config_that_is_a_directory_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "x" / ".git" / "config").mkdir(parents=True)
 
     assert folder_name(tmp_path / "x") == detect(tmp_path / "x", tmp_path)
 
 
 @pytest.mark.skipif(not hasattr(os, "mkfifo"), reason="no named pipes here")
-def test_a_config_that_would_block_is_passed_over(tmp_path: Path) -> None:
+def test_config_that_would_block_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "x" / ".git").mkdir(parents=True)
     os.mkfifo(tmp_path / "x" / ".git" / "config")
 
@@ -255,7 +255,7 @@ def test_a_config_that_would_block_is_passed_over(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not hasattr(os, "geteuid") or os.geteuid() == 0, reason="root may read everything")
-def test_a_git_directory_that_may_not_be_read_leaves_the_folder(tmp_path: Path) -> None:
+def test_unreadable_git_directory_falls_back_to_the_folder(tmp_path: Path) -> None:
     repo = with_config(tmp_path / "x", '[remote "origin"]\nurl = https://h/o/r')
     (repo / ".git").chmod(0)
 
@@ -265,7 +265,7 @@ def test_a_git_directory_that_may_not_be_read_leaves_the_folder(tmp_path: Path) 
         (repo / ".git").chmod(0o700)
 
 
-def test_a_common_directory_that_is_gone_leaves_the_repository_itself(tmp_path: Path) -> None:
+def test_missing_common_directory_falls_back_to_the_repository(tmp_path: Path) -> None:
     repo = with_config(tmp_path / "x", '[remote "origin"]\nurl = https://h/o/r')
     (repo / ".git" / "commondir").write_text("../nowhere")
 
@@ -365,7 +365,7 @@ def test_a_url_of_fewer_than_two_levels_names_nothing(url: str) -> None:
     assert project_detection.remote_name(url, Path("/")) is None
 
 
-def test_a_long_name_is_cut_and_stays_distinct() -> None:
+def test_long_name_is_truncated_and_stays_distinct() -> None:
     names = [project_detection.remote_name(f"https://host/{'group/' * 40}{repo}", BASE) for repo in ("one", "two")]
 
     assert [limits.NAME_CHARS_MAX] * 2 == [len(name or "") for name in names]
@@ -414,18 +414,18 @@ def test_any_config_gives_a_name_that_is_accepted(tmp_path_factory: pytest.TempP
 
 
 @pytest.mark.parametrize("name", ["a", "owner/repo", "x" * limits.NAME_CHARS_MAX, "日本 語", "user", "a-", ".x"])
-def test_a_fit_name_is_given_back(name: str) -> None:
+def test_valid_name_is_returned_unchanged(name: str) -> None:
     assert name == project_detection.check_name(name)
 
 
-def test_a_name_is_stored_composed() -> None:
+def test_name_is_normalized_to_nfc() -> None:
     assert "\u00e9" == project_detection.check_name("e\u0301")
 
 
 @pytest.mark.parametrize(
     "name", ["", " a", "a ", "\u00a0a", "-a", "a\nb", "a\x00", "a\x7f", "a\u2028b", "a\u202eb", "\ud800"]
 )
-def test_an_unfit_name_is_refused(name: str) -> None:
+def test_invalid_name_is_refused(name: str) -> None:
     with pytest.raises(Invalid):
         project_detection.check_name(name)
 
@@ -437,7 +437,7 @@ def test_a_long_name_is_refused_with_the_limit(size: int) -> None:
 
 
 @given(st.text())
-def test_a_name_that_was_accepted_is_accepted_again_unchanged(text: str) -> None:
+def test_name_normalization_is_idempotent(text: str) -> None:
     try:
         name = project_detection.check_name(text)
     except (Invalid, TooLarge):
@@ -447,5 +447,5 @@ def test_a_name_that_was_accepted_is_accepted_again_unchanged(text: str) -> None
     assert 1 <= len(name) <= limits.NAME_CHARS_MAX
 
 
-def test_without_a_home_variable_the_system_is_asked() -> None:
+def test_home_falls_back_to_the_system_default() -> None:
     assert Path.home() == project_detection.user_home({})

@@ -1,4 +1,4 @@
-"""Settings: who wins, what is refused, and what cloned code may not do."""
+"""Settings: precedence, validation, and limits on a repository's config."""
 
 import os
 import re
@@ -50,7 +50,7 @@ def write_repository(repo: Path, text: str) -> Path:
 # Who wins.
 
 
-def test_without_files_variables_and_flags_all_is_default(person: Path, repo: Path) -> None:
+def test_defaults_apply_without_files_variables_or_flags(person: Path, repo: Path) -> None:
     loaded = load(person, repo)
 
     expected = Settings(
@@ -112,7 +112,7 @@ def test_without_files_variables_and_flags_all_is_default(person: Path, repo: Pa
     assert () == loaded.warnings
 
 
-def test_each_source_wins_over_those_before_it_and_is_named(person: Path, repo: Path) -> None:
+def test_later_sources_take_precedence_and_origins_are_recorded(person: Path, repo: Path) -> None:
     layers: list[tuple[int, str]] = []
     config = write_config(person, "\n[recall]\ntokens = 101\n")
     layers.append(seen(load(person, repo)))
@@ -134,7 +134,7 @@ def seen(loaded: settings.Loaded) -> tuple[int, str]:
     return loaded.settings.recall_tokens, loaded.origins["recall_tokens"]
 
 
-def test_a_file_and_a_node_that_are_both_named_go_by_the_nearer_one(person: Path, repo: Path) -> None:
+def test_higher_precedence_source_decides_between_db_and_url(person: Path, repo: Path) -> None:
     write_config(person, 'url = "https://node"')
 
     far = load(person, repo)
@@ -145,13 +145,13 @@ def test_a_file_and_a_node_that_are_both_named_go_by_the_nearer_one(person: Path
     assert "CORTEX_DB" == near.origins["url"]
 
 
-def test_a_flag_that_is_none_was_not_given(person: Path, repo: Path) -> None:
+def test_flag_set_to_none_is_ignored(person: Path, repo: Path) -> None:
     loaded = load(person, repo, {"agent": None}, CORTEX_AGENT="ana")
 
     assert "ana" == loaded.settings.agent
 
 
-def test_load_gives_the_settings_alone(person: Path, repo: Path) -> None:
+def test_load_returns_only_the_settings(person: Path, repo: Path) -> None:
     environ = {"HOME": str(person), "USERPROFILE": str(person), "CORTEX_HOME": str(person / ".cortex")}
 
     assert load(person, repo).settings == settings.load(environ=environ, cwd=repo)
@@ -162,7 +162,7 @@ def test_settings_cannot_be_changed(person: Path, repo: Path) -> None:
         load(person, repo).settings.readers = 1  # type: ignore[misc]
 
 
-def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, repo: Path) -> None:
+def test_settings_can_be_set_in_the_config_file(person: Path, repo: Path) -> None:
     write_config(
         person,
         """
@@ -311,7 +311,7 @@ def test_every_setting_can_be_given_in_the_config_file_by_its_key(person: Path, 
     }
 
 
-def test_every_setting_can_be_given_by_its_variable(person: Path, repo: Path) -> None:
+def test_every_setting_has_an_environment_variable(person: Path, repo: Path) -> None:
     texts = {
         "home": "h",
         "db": "~/a.db",
@@ -387,7 +387,7 @@ def test_the_config_file_is_read_from_the_home_that_a_flag_names(person: Path, r
     assert 3 == loaded.settings.readers
 
 
-def test_a_relative_path_starts_where_it_was_given(person: Path, repo: Path) -> None:
+def test_relative_path_is_resolved_against_its_source(person: Path, repo: Path) -> None:
     write_config(person, 'db = "x.db"')
 
     found = [load(person, repo).settings.db, load(person, repo, CORTEX_DB="x.db").settings.db]
@@ -395,14 +395,14 @@ def test_a_relative_path_starts_where_it_was_given(person: Path, repo: Path) -> 
     assert [person / ".cortex" / "x.db", repo / "x.db"] == found
 
 
-def test_the_key_lies_beside_the_database_unless_set(person: Path, repo: Path) -> None:
+def test_key_file_defaults_to_next_to_the_database(person: Path, repo: Path) -> None:
     beside = load(person, repo, CORTEX_DB="/data/a.db").settings.node_key_path
     set_ = load(person, repo, CORTEX_DB="/data/a.db", CORTEX_NODE_KEY="/keys/n").settings.node_key_path
 
     assert [Path("/data/a.db.key"), Path("/keys/n")] == [beside, set_]
 
 
-def test_the_home_of_somebody_unknown_is_refused(person: Path, repo: Path) -> None:
+def test_tilde_with_an_unknown_user_is_refused(person: Path, repo: Path) -> None:
     with pytest.raises(Invalid, match=r"CORTEX_DB.*not known"):
         load(person, repo, CORTEX_DB="~nobody-of-that-name/x.db")
 
@@ -454,7 +454,7 @@ def test_an_unknown_key_names_file_line_and_nearest_name(person: Path, repo: Pat
         (f"db.{'a.' * 2_000}b = 1", "table"),  # newer Pythons refuse a key of so many parts themselves
     ],
 )  # fmt: skip
-def test_what_a_file_says_wrong_is_named_with_its_line(person: Path, repo: Path, text: str, said: str) -> None:
+def test_config_error_names_its_line(person: Path, repo: Path, text: str, said: str) -> None:
     file = write_config(person, text)
 
     with pytest.raises(Invalid) as caught:
@@ -492,7 +492,7 @@ URLS = ["http://node:8484/memory.db", "https://a:secret@node", "file:///x.db", "
 
 
 @pytest.mark.parametrize("url", URLS)
-def test_a_path_is_no_url(person: Path, repo: Path, url: str | Path) -> None:
+def test_url_in_a_path_setting_is_refused(person: Path, repo: Path, url: str | Path) -> None:
     with pytest.raises(Invalid, match="db: this is a URL") as caught:
         load(person, repo, {"db": url})
 
@@ -505,7 +505,7 @@ def test_a_path_may_hold_a_colon(person: Path, repo: Path, path: str) -> None:
     assert repo / path == load(person, repo, {"db": path}).settings.db
 
 
-def test_a_flag_that_is_written_otherwise_is_named_as_it_is_written(person: Path, repo: Path) -> None:
+def test_error_uses_the_flags_command_line_spelling(person: Path, repo: Path) -> None:
     with pytest.raises(Invalid, match=r"^argument batch_size: batch_size is 0"):
         settings.load(
             flags={"batch_size": 0},
@@ -525,14 +525,14 @@ def test_an_unknown_flag_is_refused_with_the_nearest_name(person: Path, repo: Pa
         load(person, repo, {"projct": "x"})
 
 
-def test_a_wrong_value_is_refused_also_where_another_overrides_it(person: Path, repo: Path) -> None:
+def test_invalid_value_is_refused_even_if_overridden(person: Path, repo: Path) -> None:
     write_config(person, "readers = 99")
 
     with pytest.raises(Invalid, match="readers is 99"):
         load(person, repo, {"readers": 2})
 
 
-def test_an_unknown_variable_is_a_warning_with_the_nearest_name_when_close(person: Path, repo: Path) -> None:
+def test_unknown_variable_gives_a_warning_with_a_suggestion(person: Path, repo: Path) -> None:
     loaded = load(person, repo, CORTEX_BATHC_SIZE="secret", CORTEX_EDGE_SERVICE_HOST="10.0.0.1", CORTEXT="x")
 
     assert (
@@ -562,14 +562,14 @@ def test_a_config_file_that_is_not_utf8_is_refused_with_its_line(person: Path, r
         load(person, repo)
 
 
-def test_a_config_file_that_cannot_be_read_is_said_so(person: Path, repo: Path) -> None:
+def test_unreadable_config_file_is_reported(person: Path, repo: Path) -> None:
     (person / ".cortex" / "config.toml").symlink_to("config.toml")
 
     with pytest.raises(Unavailable, match=r"cannot read .*config\.toml"):
         load(person, repo)
 
 
-def test_a_byte_order_mark_and_line_ends_of_windows_are_no_matter(person: Path, repo: Path) -> None:
+def test_byte_order_mark_and_crlf_are_accepted(person: Path, repo: Path) -> None:
     (person / ".cortex" / "config.toml").write_bytes(b"\xef\xbb\xbfreaders = 2\r\nagent = 'a'\r\n")
 
     loaded = load(person, repo)
@@ -587,7 +587,7 @@ def test_a_home_that_is_a_file_holds_no_config(person: Path, repo: Path) -> None
 # The repository's file.
 
 
-def test_the_repositorys_file_is_found_from_its_subfolders_and_the_nearest_counts(person: Path, repo: Path) -> None:
+def test_nearest_repository_config_is_used_from_subfolders(person: Path, repo: Path) -> None:
     (repo / "a" / "b").mkdir(parents=True)
     write_repository(repo, 'project = "outer"\nmcp.tool_names = "dotted"')
     write_repository(repo / "a", 'project = "inner"')
@@ -612,7 +612,7 @@ def test_without_a_repository_only_the_folder_itself_counts(person: Path, tmp_pa
     assert ["plain", None] == found
 
 
-def test_a_repository_in_the_home_directory_does_not_reach_below(person: Path) -> None:
+def test_repository_in_the_home_folder_does_not_cover_subfolders(person: Path) -> None:
     (person / ".git").mkdir()
     (person / "notes").mkdir()
     write_repository(person, 'project = "dotfiles"')
@@ -621,7 +621,7 @@ def test_a_repository_in_the_home_directory_does_not_reach_below(person: Path) -
 
 
 @pytest.mark.parametrize("key", [setting.key for setting in SETTINGS if setting.scope == "config"])
-def test_a_repository_cannot_set_what_concerns_the_machine(person: Path, repo: Path, key: str) -> None:
+def test_repository_cannot_set_machine_settings(person: Path, repo: Path, key: str) -> None:
     write_repository(repo, f'{key} = "1"')
 
     with pytest.raises(Invalid) as caught:
@@ -638,7 +638,7 @@ def test_a_repository_cannot_set_the_home(person: Path, repo: Path) -> None:
         load(person, repo)
 
 
-def test_a_repository_cannot_be_the_persons_own_scope(person: Path, repo: Path) -> None:
+def test_repository_cannot_select_the_user_project(person: Path, repo: Path) -> None:
     write_repository(repo, f'project = "{project_detection.USER}"')
 
     with pytest.raises(Invalid, match="cannot be the scope 'user'"):
@@ -654,7 +654,7 @@ def test_a_repository_cannot_be_the_persons_own_scope(person: Path, repo: Path) 
         (None, "tool"),
     ],
 )
-def test_a_repository_names_a_project_of_its_own_owner_or_of_none(
+def test_repository_may_name_its_owners_or_an_unowned_project(
     person: Path, repo: Path, remote: str | None, name: str
 ) -> None:
     (repo / ".git" / "config").write_text(f'[remote "origin"]\nurl = {remote}' if remote else "")
@@ -675,7 +675,7 @@ def test_a_repository_cannot_name_a_project_of_another_owner(person: Path, repo:
 
 
 @pytest.mark.timeout(60)
-def test_a_repositorys_file_that_takes_long_to_parse_is_refused_or_quick(person: Path, repo: Path) -> None:
+def test_pathological_repository_config_is_refused_or_parsed_quickly(person: Path, repo: Path) -> None:
     for size in (REPOSITORY_SETTINGS_BYTES_MAX, SETTINGS_FILE_BYTES_MAX):
         write_repository(repo, ("a." * (size // 2))[: size - 4] + "a=1")
 
@@ -691,7 +691,7 @@ def test_a_repositorys_file_that_would_block_is_refused(person: Path, repo: Path
         load(person, repo)
 
 
-def test_a_repositorys_file_that_leads_nowhere_says_nothing(person: Path, repo: Path) -> None:
+def test_dangling_repository_config_is_ignored(person: Path, repo: Path) -> None:
     (repo / ".cortex.toml").symlink_to("missing")
 
     assert load(person, repo).settings.project is None
@@ -701,7 +701,7 @@ def test_a_repositorys_file_that_leads_nowhere_says_nothing(person: Path, repo: 
 
 
 @pytest.mark.skipif(os.name != "posix" or sys.platform == "darwin", reason="caches lie elsewhere here")
-def test_models_lie_in_the_cache_of_the_user(person: Path, repo: Path, tmp_path: Path) -> None:
+def test_models_are_stored_in_the_user_cache(person: Path, repo: Path, tmp_path: Path) -> None:
     found = [
         load(person, repo).settings.embedder_folder,
         load(person, repo, XDG_CACHE_HOME=str(tmp_path / "caches")).settings.embedder_folder,
@@ -713,7 +713,7 @@ def test_models_lie_in_the_cache_of_the_user(person: Path, repo: Path, tmp_path:
     assert [usual, tmp_path / "caches" / "cortex" / "models", usual, tmp_path / "models"] == found
 
 
-def test_the_key_is_in_no_error_and_in_no_text_of_the_settings(person: Path, repo: Path) -> None:
+def test_api_key_is_hidden_in_errors_and_repr(person: Path, repo: Path) -> None:
     with pytest.raises(Invalid) as caught:
         load(person, repo, CORTEX_EMBEDDER_KEY="sk-secret with a space")
 
@@ -736,7 +736,7 @@ def test_the_key_is_in_no_error_and_in_no_text_of_the_settings(person: Path, rep
         "http://x\n",
     ],
 )
-def test_an_embedders_url_is_one_of_http(person: Path, repo: Path, url: str) -> None:
+def test_embedder_url_must_be_http(person: Path, repo: Path, url: str) -> None:
     with pytest.raises(Invalid, match="embedder_url"):
         load(person, repo, CORTEX_EMBEDDER_URL=url)
 
@@ -760,30 +760,30 @@ def test_a_password_in_an_embedders_url_is_refused_and_not_shown(person: Path, r
         "file:a\0",
     ],
 )
-def test_what_names_no_witness_is_refused(person: Path, repo: Path, text: str) -> None:
+def test_invalid_witness_is_refused(person: Path, repo: Path, text: str) -> None:
     with pytest.raises(Invalid, match="witnesses"):
         load(person, repo, CORTEX_WITNESSES=text)
 
 
-def test_more_witnesses_than_are_asked_are_refused(person: Path, repo: Path) -> None:
+def test_number_of_witnesses_is_limited(person: Path, repo: Path) -> None:
     with pytest.raises(Invalid, match="up to 16"):
         load(person, repo, CORTEX_WITNESSES=",".join(f"file:{n}" for n in range(17)))
 
 
 @pytest.mark.parametrize("url", ["https://me:hunter2@host/hook", "hook://s3cret", "http://a b"])
-def test_a_webhook_that_cannot_be_asked_is_refused_and_not_shown(person: Path, repo: Path, url: str) -> None:
+def test_invalid_webhook_url_is_refused_and_hidden(person: Path, repo: Path, url: str) -> None:
     with pytest.raises(Invalid, match="alert_webhook is of another form") as caught:
         load(person, repo, CORTEX_ALERT_WEBHOOK=url)
 
     assert url not in str(caught.value)
 
 
-def test_a_secret_that_is_empty_is_called_that(person: Path, repo: Path) -> None:
+def test_empty_secret_is_reported_as_empty(person: Path, repo: Path) -> None:
     with pytest.raises(Invalid, match="key is empty"):
         load(person, repo, {"key": ""})
 
 
-def test_a_webhook_is_in_no_text_of_the_settings(person: Path, repo: Path) -> None:
+def test_webhook_is_hidden_in_repr(person: Path, repo: Path) -> None:
     found = load(person, repo, CORTEX_ALERT_WEBHOOK="https://host/s3cret").settings
 
     assert "https://host/s3cret" == found.alert_webhook

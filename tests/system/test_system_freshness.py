@@ -1,4 +1,4 @@
-"""No search is stale: not by another process's write, nor by a time that came, a thing forgotten or a file restored."""
+"""Search results are never stale after another process's write, the passing of time, a forget or a restore."""
 
 from pathlib import Path
 from typing import Any
@@ -84,7 +84,7 @@ def test_two_processes_see_each_others_revisions_retractions_and_forgetting(memo
         assert ([], []) == (other("text", "boat"), other("semantic", "boat"))
 
 
-def test_a_removed_vector_of_another_process_is_in_no_memory_after_the_next_search(memory: Memory) -> None:
+def test_search_evicts_a_vector_removed_by_another_process(memory: Memory) -> None:
     ids = [fact.id for fact in memory.call(StoreFacts(facts=[NewFact(content=f"word{n}") for n in range(40)])).facts]
     embed(memory)
     meant(memory, "word7")
@@ -103,7 +103,7 @@ def test_a_removed_vector_of_another_process_is_in_no_memory_after_the_next_sear
     assert 0 == (index._signs[1]._columns.T == bits).all(axis=1).sum()
 
 
-def test_a_question_that_is_asked_again_is_answered_from_memory_until_somebody_writes(memory: Memory) -> None:
+def test_repeated_query_is_cached_until_a_write(memory: Memory) -> None:
     memory.store("a red boat")
     embed(memory)
     asked = SearchFacts(query="red boat")
@@ -124,7 +124,7 @@ def test_a_question_that_is_asked_again_is_answered_from_memory_until_somebody_w
         }
 
 
-def test_an_answer_ends_with_the_time_in_which_it_is_true(memory: Memory) -> None:
+def test_cached_result_expires_at_validity_boundaries(memory: Memory) -> None:
     memory.store("the boat of today", valid_until="2026-03-02T10:00:00Z")
     memory.store("the boat of tomorrow", valid_from="2026-03-02T12:00:00Z")
     memory.store("the boat of the evening", valid_from="2026-03-02T18:00:00Z", valid_until="2026-03-02T19:00:00Z")
@@ -139,7 +139,7 @@ def test_an_answer_ends_with_the_time_in_which_it_is_true(memory: Memory) -> Non
     assert [morning, morning, noon, noon, later, later, evening, evening, later, later] == seen
 
 
-def test_an_answer_does_not_outlive_a_clock_that_goes_back(memory: Memory) -> None:
+def test_cached_result_expires_if_the_clock_goes_back(memory: Memory) -> None:
     memory.store("the boat of today", valid_from="2026-03-01T00:00:00Z", valid_until="2026-03-02T10:00:00Z")
     embed(memory)
     memory.clock.set("2026-03-02T11:00:00Z")
@@ -150,7 +150,7 @@ def test_an_answer_does_not_outlive_a_clock_that_goes_back(memory: Memory) -> No
     assert everywhere("the boat of today") == found(memory, "boat")
 
 
-def test_what_is_recent_is_judged_anew_when_time_goes_by(memory: Memory) -> None:
+def test_recency_is_recomputed_as_time_passes(memory: Memory) -> None:
     memory.store("a red boat")
     embed(memory)
     asked = SearchFacts(query="red boat", boost=["recency"])
@@ -162,7 +162,7 @@ def test_what_is_recent_is_judged_anew_when_time_goes_by(memory: Memory) -> None
     assert memory.call(asked).hits[0].score < before
 
 
-def test_an_answer_ends_with_what_it_tells_of(memory: Memory) -> None:
+def test_cached_result_is_invalidated_when_its_facts_change(memory: Memory) -> None:
     fact_id = memory.store("a red boat").id
     other_id = memory.store("a red car").id
     embed(memory)
@@ -177,7 +177,7 @@ def test_an_answer_ends_with_what_it_tells_of(memory: Memory) -> None:
     assert everywhere() == found(memory, "red boat")
 
 
-def test_what_was_kept_under_another_project_caller_or_question_is_no_answer(memory: Memory) -> None:
+def test_cache_is_keyed_by_project_caller_and_query(memory: Memory) -> None:
     memory.store("a red boat")
     memory.store("a red car", project="home")
     embed(memory)
@@ -193,7 +193,7 @@ def _restore(memory: Memory, source: Path) -> None:
 
 
 @pytest.mark.parametrize("packed", [4, vector_store.SEGMENT_VECTORS])
-def test_a_restored_backup_is_what_an_open_process_searches_from_then_on(
+def test_running_process_searches_the_restored_database(
     memory: Memory, tmp_path: Path, packed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(vector_store, "SEGMENT_VECTORS", packed)

@@ -1,4 +1,4 @@
-"""kill -9 at any moment: what was acknowledged is there, what was not is whole or not there, and the ledger verifies."""
+"""After kill -9 at any moment, acknowledged writes persist, other writes are atomic, and the ledger verifies."""
 
 import asyncio
 import json
@@ -123,19 +123,19 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
     _verify(path)
 
 
-def test_processes_that_are_killed_break_no_promise(tmp_path: Path) -> None:
+def test_killed_processes_lose_no_acknowledged_writes(tmp_path: Path) -> None:
     _run_lives(tmp_path, SEED, 8)
 
 
 @pytest.mark.soak
 @pytest.mark.timeout(3_600)
 @pytest.mark.parametrize("seed", range(1_000 // LIVES_PER_FILE))
-def test_a_thousand_processes_that_are_killed_break_no_promise(tmp_path: Path, seed: int) -> None:
+def test_thousand_killed_processes_lose_no_acknowledged_writes(tmp_path: Path, seed: int) -> None:
     _run_lives(tmp_path, SEED + seed, LIVES_PER_FILE)
 
 
 @pytest.mark.parametrize("step", [11, pytest.param(1, marks=pytest.mark.soak)])
-def test_a_process_that_is_killed_at_one_of_its_first_writes_breaks_no_promise(tmp_path: Path, step: int) -> None:
+def test_kill_during_the_first_writes_loses_nothing_acknowledged(tmp_path: Path, step: int) -> None:
     for writes in range(1, 90, step):
         folder = tmp_path / str(writes)
         folder.mkdir()

@@ -1,6 +1,6 @@
-"""A node under load: nothing fails, nothing is left open, nothing grows, and what is too much is refused politely.
+"""A server under load has no failures or leaks, and refuses excess requests with a retry time.
 
-Judged by counts, never by speed. The long versions are for `make soak`.
+The tests check counts, never speed. `make soak` runs the long versions.
 """
 
 import json
@@ -78,7 +78,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 
 @pytest.mark.parametrize("rounds", [2, pytest.param(600, marks=[pytest.mark.soak, pytest.mark.timeout(1800)])])
-def test_under_four_fifths_of_the_highest_load_nothing_fails_and_nothing_is_left_open(node: Node, rounds: int) -> None:
+def test_no_failures_or_leaks_at_80_percent_load(node: Node, rounds: int) -> None:
     mixed = cycle([*islice(searches(node, 10), 10), asked(node, "GET", "/v1/facts"), asked(node, "GET", "/v1/status")])
 
     def loaded() -> http_load.Load:
@@ -97,7 +97,7 @@ def test_under_four_fifths_of_the_highest_load_nothing_fails_and_nothing_is_left
 
 
 @pytest.mark.parametrize("rounds", [2, pytest.param(60, marks=[pytest.mark.soak, pytest.mark.timeout(1800)])])
-def test_ten_times_too_many_clients_are_told_when_to_come_back_and_health_is_answered(node: Node, rounds: int) -> None:
+def test_overload_gives_retry_after_and_health_still_responds(node: Node, rounds: int) -> None:
     statuses: Counter[int] = Counter()
     without_time: list[LoadReply] = []
     health: list[LoadReply] = []

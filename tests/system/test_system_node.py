@@ -1,4 +1,4 @@
-"""A node as a process: TLS, signals, and what was acknowledged when it is killed."""
+"""The server as a process: TLS, signals, and durability when it is killed."""
 
 import datetime as dt
 import os
@@ -89,7 +89,7 @@ def kept(home: Path) -> set[str]:
     return found | {fact.content for fact in page.facts}
 
 
-def test_a_node_speaks_tls_with_the_certificate_that_it_was_given(tmp_path: Path) -> None:
+def test_server_uses_the_configured_tls_certificate(tmp_path: Path) -> None:
     certificate, key = certified(tmp_path / "tls")
 
     with running(tmp_path, CORTEX_SERVE_TLS_CERT=str(certificate), CORTEX_SERVE_TLS_KEY=str(key)) as node:
@@ -103,9 +103,7 @@ def test_a_node_speaks_tls_with_the_certificate_that_it_was_given(tmp_path: Path
     assert 200 == answer.status_code
 
 
-def test_what_is_wrong_with_a_certificate_is_said_before_the_node_listens(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_certificate_errors_are_reported_before_listening(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     certificate, key = certified(tmp_path / "tls")
     _, other = certified(tmp_path / "other")
     open_key = tmp_path / "open.pem"
@@ -130,7 +128,7 @@ def test_what_is_wrong_with_a_certificate_is_said_before_the_node_listens(
     assert "cannot be used" in told(key, key)
 
 
-def test_a_node_to_which_nobody_has_a_key_says_how_to_make_one(tmp_path: Path) -> None:
+def test_server_without_api_keys_explains_how_to_create_one(tmp_path: Path) -> None:
     environment = {**os.environ, "HOME": str(tmp_path), "CORTEX_EMBEDDER_KIND": "none"}
     command = [*CORTEX, "serve", "--port", "0"]
     with subprocess.Popen(
@@ -145,7 +143,7 @@ def test_a_node_to_which_nobody_has_a_key_says_how_to_make_one(tmp_path: Path) -
             process.kill()
 
 
-def test_a_port_that_is_taken_is_called_that(tmp_path: Path) -> None:
+def test_port_in_use_is_reported(tmp_path: Path) -> None:
     environment = {**os.environ, "HOME": str(tmp_path), "CORTEX_EMBEDDER_KIND": "none"}
     with socket.create_server(("127.0.0.1", 0)) as other:
         address = f"127.0.0.1:{other.getsockname()[1]}"
@@ -156,7 +154,7 @@ def test_a_port_that_is_taken_is_called_that(tmp_path: Path) -> None:
     assert 3 == done.returncode
 
 
-def test_a_signal_finishes_the_request_that_is_under_way(tmp_path: Path) -> None:
+def test_signal_lets_the_running_request_finish(tmp_path: Path) -> None:
     body = b'{"content": "The last word"}'
     head = f"POST /v1/facts HTTP/1.1\r\nhost: localhost\r\ncontent-length: {len(body)}\r\n"
     with started(tmp_path / "home") as (process, url, secret):
@@ -175,7 +173,7 @@ def test_a_signal_finishes_the_request_that_is_under_way(tmp_path: Path) -> None
     assert {"The last word"} == kept(tmp_path / "home")
 
 
-def test_a_second_signal_ends_a_node_at_once(tmp_path: Path) -> None:
+def test_second_signal_stops_the_server_immediately(tmp_path: Path) -> None:
     with started(tmp_path / "home") as (process, url, secret):
         place = httpx2.URL(url)
         with socket.create_connection((place.host, place.port), timeout=30) as client:
@@ -228,10 +226,10 @@ def lives_through(home: Path, rounds: int) -> None:
     assert set() == acknowledged - kept(home)
 
 
-def test_what_was_acknowledged_survives_the_death_of_the_node(tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_a_server_kill(tmp_path: Path) -> None:
     lives_through(tmp_path / "home", rounds=2)
 
 
 @pytest.mark.soak
-def test_what_was_acknowledged_survives_fifty_deaths_of_the_node(tmp_path: Path) -> None:
+def test_acknowledged_writes_survive_fifty_server_kills(tmp_path: Path) -> None:
     lives_through(tmp_path / "home", rounds=50)

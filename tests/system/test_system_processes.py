@@ -1,4 +1,4 @@
-"""Many processes and many tasks on one file: everything is kept, in one unbroken chain."""
+"""Many processes and tasks write to one database without losing writes or breaking the chain."""
 
 import asyncio
 import multiprocessing
@@ -91,7 +91,7 @@ def test_two_hundred_tasks_that_store_revise_search_and_show_agree(tmp_path: Pat
     assert _verified(path).ok
 
 
-def test_tasks_that_revise_one_fact_at_once_leave_a_line_of_revisions(tmp_path: Path) -> None:
+def test_concurrent_revisions_form_a_linear_history(tmp_path: Path) -> None:
     path = tmp_path / "memory.db"
     app = application(path)
 
@@ -110,7 +110,7 @@ def test_tasks_that_revise_one_fact_at_once_leave_a_line_of_revisions(tmp_path: 
 
 
 @pytest.mark.parametrize("count", [3])
-def test_a_process_reads_what_others_wrote_before_it_asked(tmp_path: Path, count: int) -> None:
+def test_process_reads_earlier_writes_of_other_processes(tmp_path: Path, count: int) -> None:
     path = tmp_path / "memory.db"
     app = application(path)
     children = _children(path, count, store_one_by_one)
@@ -132,7 +132,7 @@ def test_a_process_reads_what_others_wrote_before_it_asked(tmp_path: Path, count
     assert _verified(path).ok
 
 
-def test_batches_of_processes_stay_together(tmp_path: Path) -> None:
+def test_batches_of_different_processes_do_not_interleave(tmp_path: Path) -> None:
     path = tmp_path / "memory.db"
     told = [child.end() for child in _children(path, 3, store_batches)]
 

@@ -1,4 +1,4 @@
-"""Processes that search and embed on one file: each sees what was acknowledged, and being killed leaves nothing half."""
+"""Processes that search and embed on one database see all acknowledged writes and can be killed safely."""
 
 import asyncio
 import os
@@ -43,12 +43,12 @@ def _write_and_search(folder: Path, rounds: int) -> None:
         assert int(said) > 10 * rounds
 
 
-def test_two_processes_find_all_that_was_acknowledged_before_they_searched(tmp_path: Path) -> None:
+def test_two_processes_find_all_acknowledged_facts(tmp_path: Path) -> None:
     _write_and_search(tmp_path, 20)
 
 
 @pytest.mark.soak
-def test_two_processes_find_all_that_was_acknowledged_before_they_searched_again_and_again(tmp_path: Path) -> None:
+def test_two_processes_find_all_acknowledged_facts_in_a_long_run(tmp_path: Path) -> None:
     _write_and_search(tmp_path, 1_000)
 
 
@@ -114,12 +114,12 @@ def _run_lives(folder: Path, seed: int, lives: int) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
-def test_processes_that_are_killed_while_they_embed_leave_nothing_half_and_nothing_twice(tmp_path: Path) -> None:
+def test_kill_during_embedding_leaves_no_partial_or_duplicate_vectors(tmp_path: Path) -> None:
     _run_lives(tmp_path, SEED, 5)
 
 
 @pytest.mark.soak
 @pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 @pytest.mark.parametrize("seed", range(1, 11))
-def test_hundreds_of_processes_that_are_killed_while_they_embed_leave_nothing_half(tmp_path: Path, seed: int) -> None:
+def test_hundreds_of_kills_during_embedding_leave_no_partial_vectors(tmp_path: Path, seed: int) -> None:
     _run_lives(tmp_path, SEED + seed, 30)

@@ -1,4 +1,4 @@
-"""Several processes vote on one file and are killed: every acknowledged vote is in the log once, where it was said."""
+"""Voting processes are killed: every acknowledged vote is in the log once, at its reported position."""
 
 import asyncio
 import json
@@ -66,10 +66,10 @@ def _live(tmp_path: Path, lives: int, processes: int, lines: int) -> None:
     assert ([], True, len(rows)) == (report.findings, report.ok, report.votes)
 
 
-def test_acknowledged_votes_survive_the_processes_that_cast_them(tmp_path: Path) -> None:
+def test_acknowledged_votes_survive_killed_processes(tmp_path: Path) -> None:
     _live(tmp_path, lives=2, processes=3, lines=40)
 
 
 @pytest.mark.soak
-def test_acknowledged_votes_survive_many_processes(tmp_path: Path) -> None:
+def test_acknowledged_votes_survive_many_killed_processes(tmp_path: Path) -> None:
     _live(tmp_path, lives=60, processes=4, lines=100)

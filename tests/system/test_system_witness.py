@@ -127,7 +127,7 @@ def test_a_log_that_grows_is_cosigned_and_stays_known_after_a_restart(place: Pla
     assert (0, "") == stopped(process, signal.SIGINT)
 
 
-def test_the_key_is_shown_to_whoever_asks(place: Place) -> None:
+def test_public_key_is_served_to_anyone(place: Place) -> None:
     _, target = place.serving()
     connection = HTTPConnection(target.place.removeprefix("http://"), timeout=60)
     for path in ("/", "/vkey"):
@@ -139,7 +139,7 @@ def test_the_key_is_shown_to_whoever_asks(place: Place) -> None:
     connection.close()
 
 
-def test_a_split_view_and_a_rewritten_history_are_refused_and_not_stored(place: Place) -> None:
+def test_split_view_and_rewritten_history_are_refused(place: Place) -> None:
     process, target = place.serving()
     submitted(target, 8)
 
@@ -155,7 +155,7 @@ def test_a_split_view_and_a_rewritten_history_are_refused_and_not_stored(place: 
     assert ascii(FORK.note(8)) in said
 
 
-def test_each_refusal_has_the_status_that_the_protocol_gives_it(place: Place) -> None:
+def test_refusals_use_the_protocols_status_codes(place: Place) -> None:
     _, target = place.serving()
     submitted(target, 5)
     text, size = "text/plain; charset=utf-8", "text/x.tlog.size"
@@ -179,7 +179,7 @@ def test_each_refusal_has_the_status_that_the_protocol_gives_it(place: Place) ->
     assert 200 == request(target, asking(5, 8))[0]
 
 
-def test_the_first_checkpoint_needs_no_proof_and_an_empty_tree_has_one_root(place: Place) -> None:
+def test_first_checkpoint_needs_no_proof_and_the_empty_root_is_fixed(place: Place) -> None:
     _, target = place.serving()
     empty = checkpoint.sign(checkpoint.Checkpoint(ORIGIN, 0, b"\x01" * 32), LOG.signer)
 
@@ -229,7 +229,7 @@ def test_a_junk_request_is_a_bad_request(junk_witness: WitnessTarget, body: byte
         (b"GET / HTTP/1.1\r\n" + b"X: y\r\n" * 200 + b"\r\n", b"431"),
     ],
 )  # fmt: skip
-def test_junk_http_is_refused_and_hung_up_on(junk_witness: WitnessTarget, sent: bytes, status: bytes) -> None:
+def test_malformed_http_is_refused_and_disconnected(junk_witness: WitnessTarget, sent: bytes, status: bytes) -> None:
     answered = raw(junk_witness, sent)
 
     # Where more was sent than is read, the system may throw the answer away with the connection.
@@ -247,7 +247,7 @@ def junk_witness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WitnessTa
     place.end()
 
 
-def test_slow_and_idle_clients_are_hung_up_on_while_others_are_served(place: Place) -> None:
+def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place) -> None:
     _, target = place.serving(WITNESS_CONNECTION_SECONDS=1, WITNESS_CONNECTIONS_MAX=4)
     host, port = target.place.removeprefix("http://").split(":")
     slow = [socket.create_connection((host, int(port)), timeout=60) for _ in range(3)]
@@ -265,7 +265,7 @@ def test_slow_and_idle_clients_are_hung_up_on_while_others_are_served(place: Pla
     "begun",
     [b"P", b"POST /add-checkpoint HTTP/1.1\r\nX", b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 60000\r\n\r\n"],
 )
-def test_a_request_that_drips_is_hung_up_on_long_before_its_connection_would_be(place: Place, begun: bytes) -> None:
+def test_slow_request_times_out_before_its_connection(place: Place, begun: bytes) -> None:
     _, target = place.serving(WITNESS_REQUEST_SECONDS=1, WITNESS_CONNECTION_SECONDS=600)
     host, port = target.place.removeprefix("http://").split(":")
 
@@ -342,7 +342,7 @@ def test_the_trust_file_is_read_again_when_it_changes(place: Place) -> None:
     assert (0, 3) == (code, said.count("cannot be used"))
 
 
-def test_a_witness_that_lost_its_memory_or_its_key_does_not_start(place: Place) -> None:
+def test_witness_without_its_state_or_key_does_not_start(place: Place) -> None:
     process, target = place.serving()
     submitted(target, 5)
     stopped(process)
@@ -366,7 +366,7 @@ def test_a_witness_that_lost_its_memory_or_its_key_does_not_start(place: Place) 
     assert target.vkey == again.vkey
 
 
-def test_files_that_are_no_witness_are_left_alone(place: Place) -> None:
+def test_unrelated_files_are_not_overwritten(place: Place) -> None:
     connection = apsw.Connection(str(place.state))
     connection.execute("CREATE TABLE mine (x)")
     connection.close()
@@ -409,7 +409,7 @@ def test_two_processes_on_one_state_cosign_one_history(place: Place) -> None:
         assert at == then or size <= later
 
 
-def test_what_was_cosigned_is_known_after_a_kill_in_the_middle_of_many(place: Place) -> None:
+def test_cosigned_state_survives_a_kill_under_load(place: Place) -> None:
     chance = random.Random(SEED)
     print(f"seed {SEED}")
     largest = 0
@@ -439,7 +439,7 @@ def test_what_was_cosigned_is_known_after_a_kill_in_the_middle_of_many(place: Pl
     submitted(target, largest + 1)
 
 
-def test_a_state_that_others_keep_locked_is_said_and_nothing_is_cosigned(place: Place) -> None:
+def test_locked_state_is_reported_and_nothing_is_cosigned(place: Place) -> None:
     _, target = place.serving(WITNESS_BUSY_MS=100)
     connection = apsw.Connection(str(place.state))
     connection.execute("BEGIN EXCLUSIVE")
@@ -462,7 +462,7 @@ def test_a_log_name_of_any_script_is_witnessed(place: Place) -> None:
     assert [(log.signer.name, 3)] == place.held()
 
 
-def test_a_monitor_gets_the_last_checkpoint_with_its_extensions_and_verified_signatures(place: Place) -> None:
+def test_monitor_gets_the_last_checkpoint_with_extensions_and_signatures(place: Place) -> None:
     _, target = place.serving()
     note = checkpoint.sign_text(f"{checkpoint.split_note(LOG.note(5))[0]}an extension\n", LOG.signer)
     large = "".join(f"— pq{n}.example {checkpoint.encode_base64(bytes(5_120))}\n" for n in range(15))

@@ -129,7 +129,7 @@ def bundles(tmp_path: Path, made: Log) -> list[Path]:
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 7, 8, 9, 12, 33])
-def test_a_clean_ledger_is_valid_in_every_form_with_trust_and_without(tmp_path: Path, trust: Path, size: int) -> None:
+def test_clean_ledger_is_valid_in_every_format_with_and_without_trust(tmp_path: Path, trust: Path, size: int) -> None:
     made = log(size)
     kept = tmp_path / "kept.note"
     kept.write_text(made.notes[0])
@@ -142,7 +142,7 @@ def test_a_clean_ledger_is_valid_in_every_form_with_trust_and_without(tmp_path: 
         assert SIGNER.name == trusted.origin
 
 
-def test_the_report_says_what_was_not_checked(tmp_path: Path, trust: Path) -> None:
+def test_report_lists_skipped_checks(tmp_path: Path, trust: Path) -> None:
     made = log()
     (tmp_path / "kept").write_text(made.notes[0])
 
@@ -215,7 +215,7 @@ ROW_EDITS: list[tuple[Callable[[Log], object], set[str]]] = [
 
 
 @pytest.mark.parametrize(("edit", "expected"), ROW_EDITS, ids=range(len(ROW_EDITS)))
-def test_an_edited_row_is_found_without_any_outside_memory(
+def test_edited_row_is_found_without_saved_checkpoints(
     tmp_path: Path, edit: Callable[[Log], object], expected: set[str]
 ) -> None:
     made = log()
@@ -236,7 +236,7 @@ def test_a_rewritten_and_relinked_log_does_not_fit_its_checkpoints(tmp_path: Pat
     assert ["8", "12"] == [found["id"] for found in verify.verify_path(path, trust).findings]
 
 
-def test_a_log_resealed_by_another_key_needs_trust_to_be_found(tmp_path: Path, trust: Path) -> None:
+def test_log_resealed_with_another_key_is_found_only_with_trust(tmp_path: Path, trust: Path) -> None:
     made = log()
     made.rows[0]["subject"] = THIEF.vkey
     path = made.link().seal(5, 12, signer=THIEF).directory(tmp_path / "bundle")
@@ -245,7 +245,7 @@ def test_a_log_resealed_by_another_key_needs_trust_to_be_found(tmp_path: Path, t
     assert {"CHECKPOINT_SIG"} == codes(verify.verify_path(path, trust))
 
 
-def test_a_log_resealed_with_its_own_key_needs_a_remembered_checkpoint_to_be_found(tmp_path: Path, trust: Path) -> None:
+def test_log_resealed_with_its_own_key_is_found_by_a_saved_checkpoint(tmp_path: Path, trust: Path) -> None:
     made = log()
     (tmp_path / "kept").write_text(made.notes[1])
     made.rows[3]["actor"] = "agent:eve"
@@ -255,7 +255,7 @@ def test_a_log_resealed_with_its_own_key_needs_a_remembered_checkpoint_to_be_fou
     assert {"HISTORY_REWRITTEN"} == codes(verify.verify_path(path, trust, [tmp_path / "kept"]))
 
 
-def test_a_remembered_checkpoint_needs_no_signature_but_must_not_have_a_bad_one(tmp_path: Path, trust: Path) -> None:
+def test_saved_checkpoint_may_be_unsigned_but_not_badly_signed(tmp_path: Path, trust: Path) -> None:
     made = log()
     path = made.directory(tmp_path / "bundle")
     (tmp_path / "unsigned").write_text(checkpoint.sign(made.head(7), Signer("me", b"\x09" * 32)))
@@ -289,7 +289,7 @@ def test_two_signed_checkpoints_of_one_size_are_a_split_view(tmp_path: Path, tru
     assert {"HISTORY_REWRITTEN", "SPLIT_VIEW"} == codes(report)
 
 
-def test_entries_after_the_last_checkpoint_are_a_finding_where_keys_are_trusted(tmp_path: Path, trust: Path) -> None:
+def test_unsigned_trailing_entries_are_a_finding_with_trust(tmp_path: Path, trust: Path) -> None:
     made = log().seal(5, 8)
     (tmp_path / "kept").write_text(made.notes[0])
 
@@ -336,13 +336,13 @@ def test_changed_checkpoints_are_found(
     assert expected in codes(report)
 
 
-def test_another_log_than_the_trusted_is_told_apart(tmp_path: Path, trust: Path) -> None:
+def test_untrusted_origin_is_a_finding(tmp_path: Path, trust: Path) -> None:
     path = log(12, ELSEWHERE).directory(tmp_path / "bundle")
 
     assert {"ORIGIN"} == codes(verify.verify_path(path, trust))
 
 
-def test_a_key_that_was_rotated_is_accepted_where_both_are_trusted(tmp_path: Path, trust: Path) -> None:
+def test_rotated_key_is_accepted_if_both_keys_are_trusted(tmp_path: Path, trust: Path) -> None:
     made = log()
     made.notes[-1] = checkpoint.sign(made.head(12), THIEF)
     path = made.directory(tmp_path / "bundle")
@@ -354,7 +354,7 @@ def test_a_key_that_was_rotated_is_accepted_where_both_are_trusted(tmp_path: Pat
 
 
 @pytest.mark.parametrize("name", ["trust.txt", "Policy", "trusted-keys", "deep/TRUST"])
-def test_a_bundle_that_brings_its_own_trust_is_refused(tmp_path: Path, name: str) -> None:
+def test_bundle_containing_a_trust_file_is_refused(tmp_path: Path, name: str) -> None:
     directory = log().directory(tmp_path / "bundle")
     (directory / name).parent.mkdir(exist_ok=True)
     (directory / name).write_text(f"log {SIGNER.vkey}\n")
@@ -369,7 +369,7 @@ def test_a_bundle_that_brings_its_own_trust_is_refused(tmp_path: Path, name: str
 
 
 @pytest.mark.parametrize("name", ["trust", "policy", "keys"])
-def test_a_json_bundle_that_brings_its_own_trust_is_refused(tmp_path: Path, name: str) -> None:
+def test_json_bundle_containing_trust_is_refused(tmp_path: Path, name: str) -> None:
     path = bundles(tmp_path, log())[2]
     path.write_text(json.dumps({**json.loads(path.read_text()), name: SIGNER.vkey}))
 
@@ -377,7 +377,7 @@ def test_a_json_bundle_that_brings_its_own_trust_is_refused(tmp_path: Path, name
 
 
 @pytest.mark.parametrize("member", ["format", "log", "leaves", "checkpoints", "content"])
-def test_a_json_bundle_with_a_member_twice_or_one_too_many_is_refused(tmp_path: Path, member: str) -> None:
+def test_json_bundle_with_duplicate_or_extra_members_is_refused(tmp_path: Path, member: str) -> None:
     path = bundles(tmp_path, log())[2]
     path.write_text(json.dumps({member: "shown"})[:-1] + "," + path.read_text()[1:])
 
@@ -385,7 +385,7 @@ def test_a_json_bundle_with_a_member_twice_or_one_too_many_is_refused(tmp_path: 
 
 
 @pytest.mark.parametrize("member", ["note", "text"])
-def test_a_checkpoint_line_with_a_member_twice_or_one_too_many_is_refused(tmp_path: Path, member: str) -> None:
+def test_checkpoint_line_with_duplicate_or_extra_members_is_refused(tmp_path: Path, member: str) -> None:
     made = log()
     path = made.directory(tmp_path / "bundle")
     lines = [json.dumps({member: "shown"})[:-1] + "," + json.dumps({"note": note})[1:] + "\n" for note in made.notes]
@@ -394,7 +394,7 @@ def test_a_checkpoint_line_with_a_member_twice_or_one_too_many_is_refused(tmp_pa
     assert "REFUSED" in codes(verify.verify_path(path))
 
 
-def test_a_json_bundle_with_an_archive_behind_it_is_not_checked_as_either(tmp_path: Path, trust: Path) -> None:
+def test_json_bundle_with_an_appended_archive_is_not_checked(tmp_path: Path, trust: Path) -> None:
     _, archive, document = bundles(tmp_path, log())
     shown = json.dumps({**json.loads(document.read_text()), "leaves": []}).encode()
     (tmp_path / "both.json").write_bytes(shown + archive.read_bytes())
@@ -406,7 +406,7 @@ def test_a_json_bundle_with_an_archive_behind_it_is_not_checked_as_either(tmp_pa
 
 
 @pytest.mark.parametrize("hidden", [b"{}", b"PK\x03\x04{}", b"\n"])
-def test_an_archive_with_anything_before_or_behind_it_is_not_checked(tmp_path: Path, hidden: bytes) -> None:
+def test_archive_with_leading_or_trailing_data_is_not_checked(tmp_path: Path, hidden: bytes) -> None:
     archive = bundles(tmp_path, log())[1]
     raw, path = archive.read_bytes(), tmp_path / "more.zip"
     commented = raw[:-2] + len(hidden).to_bytes(2, "little") + hidden
@@ -419,7 +419,7 @@ def test_an_archive_with_anything_before_or_behind_it_is_not_checked(tmp_path: P
     assert {"REFUSED"} == codes(report)
 
 
-def test_the_form_is_chosen_by_the_first_bytes_and_not_by_the_name(tmp_path: Path) -> None:
+def test_format_is_detected_by_content_not_name(tmp_path: Path) -> None:
     _, archive, document = bundles(tmp_path, log())
     shutil.copy(archive, tmp_path / "archive.json")
     shutil.copy(document, tmp_path / "document.zip")
@@ -430,7 +430,7 @@ def test_the_form_is_chosen_by_the_first_bytes_and_not_by_the_name(tmp_path: Pat
     assert 3 == verify.verify_path(tmp_path / "spaced.json").exit_code
 
 
-def test_a_pipe_or_a_device_is_not_read_wherever_it_stands(tmp_path: Path, trust: Path) -> None:
+def test_pipes_and_devices_are_never_read(tmp_path: Path, trust: Path) -> None:
     made = log()
     pipe, linked = tmp_path / "pipe", tmp_path / "linked"
     os.mkfifo(pipe)
@@ -458,7 +458,7 @@ def test_a_pipe_or_a_device_is_not_read_wherever_it_stands(tmp_path: Path, trust
     assert all("not a regular file" in report.error for report in reports)
 
 
-def test_what_could_not_be_read_is_said_in_words(tmp_path: Path, trust: Path) -> None:
+def test_read_errors_are_reported_in_plain_words(tmp_path: Path, trust: Path) -> None:
     path = log().directory(tmp_path / "bundle")
     (tmp_path / "binary").write_bytes(b"\xff\xfe")
     (tmp_path / "bad.json").write_bytes(b'{"\xff')
@@ -484,7 +484,7 @@ def test_what_could_not_be_read_is_said_in_words(tmp_path: Path, trust: Path) ->
     assert all(error and "Error" not in error and "Errno" not in error for error in errors)
 
 
-def test_trust_and_memory_from_inside_the_bundle_are_refused(tmp_path: Path, trust: Path) -> None:
+def test_trust_and_checkpoints_from_inside_the_bundle_are_refused(tmp_path: Path, trust: Path) -> None:
     made = log()
     directory, archive, document = bundles(tmp_path, made)
     inside, linked = directory / "believed", directory / "linked"
@@ -516,7 +516,7 @@ def test_trust_and_memory_from_inside_the_bundle_are_refused(tmp_path: Path, tru
         "\x00",
     ],
 )
-def test_a_policy_that_is_not_understood_checks_nothing(tmp_path: Path, policy: str) -> None:
+def test_invalid_policy_aborts_verification(tmp_path: Path, policy: str) -> None:
     path = log().directory(tmp_path / "bundle")
     (tmp_path / "believed").write_text(policy.format(key=SIGNER.vkey))
 
@@ -525,7 +525,7 @@ def test_a_policy_that_is_not_understood_checks_nothing(tmp_path: Path, policy: 
     assert (3, []) == (report.exit_code, report.findings)
 
 
-def test_what_is_no_bundle_is_not_checked(tmp_path: Path, trust: Path) -> None:
+def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
     (tmp_path / "export.csv").write_text("idx,kind\n")
     (tmp_path / "text.json").write_text("hello")
     (tmp_path / "deep.json").write_text("[" * 200_000)
@@ -546,7 +546,7 @@ def test_what_is_no_bundle_is_not_checked(tmp_path: Path, trust: Path) -> None:
     assert "reading only" in verify.verify_path(tmp_path / "export.csv").error
 
 
-def test_archives_that_expand_too_far_or_name_a_file_twice_are_not_checked(tmp_path: Path) -> None:
+def test_archive_bombs_and_duplicate_members_are_not_checked(tmp_path: Path) -> None:
     bomb, twice, odd = tmp_path / "bomb.zip", tmp_path / "twice.zip", tmp_path / "odd.zip"
     with zipfile.ZipFile(bomb, "w", zipfile.ZIP_DEFLATED) as file:
         file.writestr("leaves.jsonl", b"\n" * 50_000_000)
@@ -562,7 +562,7 @@ def test_archives_that_expand_too_far_or_name_a_file_twice_are_not_checked(tmp_p
 
 
 @pytest.mark.parametrize("tail", [b"x" * 200_000 + b"\n", b"x" * 200_000, b"\n", b"{}\n", b'{"actor"', b"\xff\n"])
-def test_a_line_that_is_no_leaf_is_found_and_read_within_bounds(tmp_path: Path, tail: bytes) -> None:
+def test_invalid_leaf_line_is_found_with_bounded_reads(tmp_path: Path, tail: bytes) -> None:
     path = log().directory(tmp_path / "bundle")
     with (path / "leaves.jsonl").open("ab") as file:
         file.write(tail)
@@ -622,7 +622,7 @@ def test_a_proof_is_valid_by_a_trusted_key_or_a_remembered_checkpoint(
     assert 0 == verify.verify_path(path, None, [tmp_path / "kept"]).exit_code
 
 
-def test_a_proof_without_anything_from_outside_is_not_checked(tmp_path: Path) -> None:
+def test_proof_without_a_trust_anchor_is_not_checked(tmp_path: Path) -> None:
     report = verify.verify_path(proof_file(tmp_path / "p.json", log(), 5, 12))
 
     assert 3 == report.exit_code
@@ -654,9 +654,7 @@ def test_a_tampered_proof_is_named(tmp_path: Path, trust: Path) -> None:
 
 @pytest.mark.parametrize("at", ["document", "disclosure", "fields"])
 @pytest.mark.parametrize("member", ["content", "text", "leaf", "salt", "fields", "disclosure"])
-def test_a_proof_with_a_member_twice_or_one_too_many_is_refused(
-    tmp_path: Path, trust: Path, at: str, member: str
-) -> None:
+def test_proof_with_duplicate_or_extra_members_is_refused(tmp_path: Path, trust: Path, at: str, member: str) -> None:
     path = proof_file(tmp_path / "p.json", log(), 5, 12)
     whole = path.read_text()
     start = {"document": 0, "disclosure": whole.index('{"salt"'), "fields": whole.index('{"content"')}[at]
@@ -705,7 +703,7 @@ def test_a_disclosed_text_is_printed_in_ascii_and_within_bounds(tmp_path: Path, 
     assert len(line) < 1_100
 
 
-def test_what_was_not_verified_is_not_printed(tmp_path: Path, trust: Path) -> None:
+def test_unverified_text_is_not_printed(tmp_path: Path, trust: Path) -> None:
     resealed = log()
     resealed.signer = THIEF
     bare = verify.verify_path(proof_file(tmp_path / "p.json", log(), 5, 12))
@@ -775,7 +773,7 @@ SMALL = [
 
 
 @pytest.mark.parametrize(("secret", "public", "message", "start", "scalar"), VECTORS)
-def test_the_vectors_of_rfc_8032_verify_and_no_change_of_them_does(
+def test_rfc_8032_vectors_verify_and_mutations_do_not(
     secret: str, public: str, message: str, start: str, scalar: str
 ) -> None:
     key, text, signed = (bytes.fromhex(part) for part in (public, message, start + scalar))
@@ -790,7 +788,7 @@ def test_the_vectors_of_rfc_8032_verify_and_no_change_of_them_does(
 
 
 @pytest.mark.parametrize("encoded", SMALL)
-def test_keys_of_small_order_vouch_for_nothing(encoded: str) -> None:
+def test_small_order_keys_are_refused(encoded: str) -> None:
     point = bytes.fromhex(encoded)
     for start in [bytes.fromhex(other) for other in SMALL]:
         assert not verify.verify_ed25519(point, b"anything", start + b"\0" * 32)
@@ -800,7 +798,7 @@ def test_keys_of_small_order_vouch_for_nothing(encoded: str) -> None:
 
 @settings(max_examples=examples(30, 300), deadline=None)
 @given(st.binary(min_size=32, max_size=32), st.binary(max_size=80), st.data())
-def test_signatures_are_judged_as_pynacl_judges_them(seed: bytes, message: bytes, data: st.DataObject) -> None:
+def test_signature_checks_agree_with_pynacl(seed: bytes, message: bytes, data: st.DataObject) -> None:
     signing = SigningKey(seed)
     signature = bytearray(signing.sign(message).signature)
     public = bytearray(bytes(signing.verify_key))
@@ -818,7 +816,7 @@ def test_signatures_are_judged_as_pynacl_judges_them(seed: bytes, message: bytes
 
 @settings(max_examples=examples(60, 600), deadline=None)
 @given(st.data())
-def test_the_two_readers_of_leaves_notes_and_keys_accept_the_same(data: st.DataObject) -> None:
+def test_both_parsers_accept_the_same_leaves_notes_and_keys(data: st.DataObject) -> None:
     made = log(3)
     whole = data.draw(st.sampled_from([line(made.rows[0]), line(made.rows[2]), made.notes[0].encode()]))
     whole = data.draw(st.sampled_from([whole, SIGNER.vkey.encode()]))
@@ -851,7 +849,7 @@ def accepts(parse: Callable[[str], object], raw: bytes) -> bool:
     return True
 
 
-def test_the_bounds_and_names_are_those_of_the_package() -> None:
+def test_limits_and_names_match_the_package() -> None:
     expected = (limits.BUNDLE_LINE_BYTES_MAX, limits.NOTE_BYTES_MAX, cache_freshness.FINDINGS_MAX, limits.SEQ_MAX)
 
     assert expected == (verify.LINE_BYTES_MAX, verify.NOTE_BYTES_MAX, verify.FINDINGS_MAX, verify.INTEGER_MAX)
@@ -860,7 +858,7 @@ def test_the_bounds_and_names_are_those_of_the_package() -> None:
 
 @settings(max_examples=examples(40, 300), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.data())
-def test_no_bundle_makes_the_verifier_crash_and_no_changed_one_is_valid(tmp_path: Path, data: st.DataObject) -> None:
+def test_mutated_bundle_never_crashes_or_verifies(tmp_path: Path, data: st.DataObject) -> None:
     made = log(4)
     path = tmp_path / "fuzzed"
     shutil.rmtree(path, ignore_errors=True)
@@ -904,7 +902,7 @@ def test_no_archive_or_document_makes_the_verifier_crash(tmp_path: Path, data: s
 
 
 @pytest.mark.parametrize("python", interpreters.named())
-def test_the_file_alone_checks_a_bundle_in_an_empty_directory(tmp_path: Path, python: str) -> None:
+def test_standalone_script_checks_a_bundle(tmp_path: Path, python: str) -> None:
     interpreters.needed(python)
     alone = tmp_path / "alone"
     alone.mkdir()
@@ -952,7 +950,7 @@ def test_it_imports_nothing_but_the_standard_library() -> None:
     assert names <= sys.stdlib_module_names
 
 
-def test_a_digest_is_the_hmac_that_the_rfc_writes_out() -> None:
+def test_digest_matches_the_rfc_definition_of_hmac() -> None:
     text = b"cortex-fact/v1\n" + b"\xff" * 88
     inner = hashlib.sha256(b"\x36" * 64 + text).digest()
 

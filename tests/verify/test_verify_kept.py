@@ -1,4 +1,4 @@
-"""What the offline verifier takes from outside: notes that were saved, files of witnesses, receipts with reasons."""
+"""External evidence for the offline verifier: saved checkpoints, witness files, and receipts with reasons."""
 
 import json
 from pathlib import Path
@@ -35,7 +35,7 @@ def witnessed(path: Path, *notes: str) -> Path:
     return path
 
 
-def test_a_checkpoint_newer_than_the_export_is_told_as_that(tmp_path: Path, trust: Path) -> None:
+def test_checkpoint_newer_than_the_export_is_explained(tmp_path: Path, trust: Path) -> None:
     path = voted(3).seal().directory(tmp_path / "bundle")
     (tmp_path / "kept").write_text(voted(5).note())
 
@@ -45,7 +45,7 @@ def test_a_checkpoint_newer_than_the_export_is_told_as_that(tmp_path: Path, trus
     assert [("ROLLBACK", "7", told)] == [(one["code"], one["id"], one["what"]) for one in report.findings]
 
 
-def test_the_file_of_a_witness_is_taken_for_checkpoints(tmp_path: Path, trust: Path) -> None:
+def test_witness_file_is_accepted_as_checkpoints(tmp_path: Path, trust: Path) -> None:
     log = voted(3)
     path = log.seal().directory(tmp_path / "bundle")
     seen = witnessed(tmp_path / "witness", log.note(3), log.note())
@@ -67,7 +67,7 @@ def test_another_history_in_the_file_of_a_witness_is_found(tmp_path: Path) -> No
     assert {"HISTORY_REWRITTEN", "SPLIT_VIEW"} == {one["code"] for one in report.findings}
 
 
-def test_what_a_witness_holds_of_other_logs_is_passed_over_and_said(tmp_path: Path, trust: Path) -> None:
+def test_witness_notes_of_other_logs_are_skipped_and_reported(tmp_path: Path, trust: Path) -> None:
     log, other = voted(3), voted(9, OTHER)
     path = log.seal(4).directory(tmp_path / "bundle")
     seen = witnessed(tmp_path / "witness", other.note(), log.note(4))
@@ -82,7 +82,7 @@ def test_what_a_witness_holds_of_other_logs_is_passed_over_and_said(tmp_path: Pa
     assert ["ORIGIN"] == [one["code"] for one in verify.verify_path(path, None, [tmp_path / "single"]).findings]
 
 
-def test_a_proof_is_vouched_for_by_the_file_of_a_witness(tmp_path: Path) -> None:
+def test_witness_file_can_anchor_a_proof(tmp_path: Path) -> None:
     log, other = voted(3), voted(3, OTHER)
     path = tmp_path / "proof.json"
     told = {"format": "cortex-proof/v1", "leaf": log.lines[3].decode(), "proof": log.proof(3), "disclosure": None}
@@ -96,7 +96,7 @@ def test_a_proof_is_vouched_for_by_the_file_of_a_witness(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("line", ["{}", '{"note":1}', '{"note":"x"}', '{"note":"x","note":"y"}', "{", "[" * 9])
-def test_a_file_of_a_witness_that_is_damaged_is_not_checked_against(tmp_path: Path, line: str) -> None:
+def test_damaged_witness_file_is_an_error(tmp_path: Path, line: str) -> None:
     log = voted(3)
     seen = witnessed(tmp_path / "witness", log.note())
     seen.write_text(f"{seen.read_text()}{line}\n")
@@ -107,7 +107,7 @@ def test_a_file_of_a_witness_that_is_damaged_is_not_checked_against(tmp_path: Pa
     assert "no checkpoint in line 2" in report.error
 
 
-def test_a_torn_last_line_of_a_witness_was_never_acknowledged(tmp_path: Path) -> None:
+def test_torn_last_line_of_a_witness_file_is_ignored(tmp_path: Path) -> None:
     log = voted(3)
     seen = witnessed(tmp_path / "witness", log.note())
     seen.write_text(f"{seen.read_text()}\n{seen.read_text()[:40]}")
@@ -117,7 +117,7 @@ def test_a_torn_last_line_of_a_witness_was_never_acknowledged(tmp_path: Path) ->
     assert (0, True) == (report.exit_code, "ok  outside memory: 1 checkpoint" in str(report))
 
 
-def test_receipts_with_the_reason_and_its_salt_are_receipts(tmp_path: Path) -> None:
+def test_receipts_with_reason_and_salt_are_accepted(tmp_path: Path) -> None:
     log, salt = voted(2), b"s" * 16
     log.vote("a0", 7, reason_digest=reason_digest(salt, "seen it"))
     path = log.seal().directory(tmp_path / "bundle")

@@ -1,4 +1,4 @@
-"""The offline verifier on the votes log: clean logs pass, each tampering is named, the rules give what they should."""
+"""The offline verifier on the votes log: clean logs pass, tampering is reported, and the rules are replayed correctly."""
 
 import json
 import os
@@ -114,7 +114,7 @@ def test_a_clean_log_is_valid_in_every_form(tmp_path: Path, made: Callable[[], V
         assert (0, [], "", ORIGIN) == (trusted.exit_code, trusted.findings, trusted.error, trusted.origin)
 
 
-def test_the_report_says_what_was_checked_and_what_was_not(tmp_path: Path, trust: Path) -> None:
+def test_report_lists_performed_and_skipped_checks(tmp_path: Path, trust: Path) -> None:
     bare, trusted = str(check(tmp_path, small())), str(check(tmp_path, small(), trust))
     without = str(check(tmp_path, small(), signatures=False))
 
@@ -154,7 +154,7 @@ def settled() -> VotesLog:
     return log.wait(hours=24)
 
 
-def test_a_fresh_agent_weighs_what_its_level_begins_with(tmp_path: Path) -> None:
+def test_new_agent_has_the_initial_weight_of_its_level(tmp_path: Path) -> None:
     log = VotesLog().genesis()
     for name, weight in (("untrusted", 0), ("standard", STANDARD), ("trusted", 2_197_224)):
         log.agent(name, name)
@@ -169,7 +169,7 @@ def test_a_fresh_agent_weighs_what_its_level_begins_with(tmp_path: Path) -> None
         log.rows[at]["weight_e6"] -= 1
 
 
-def test_what_stays_verified_for_a_day_earns_its_voters_evidence(tmp_path: Path) -> None:
+def test_voters_earn_evidence_after_a_fact_stays_verified_for_a_day(tmp_path: Path) -> None:
     log = settled()
     log.vote("a0", 2, 1, FOUR)  # (3 + 1) / 1
     log.vote("a5", 2, 1, ONE_AND_A_HALF)  # 3 / (1 + 1)
@@ -187,8 +187,8 @@ def test_nothing_is_earned_a_microsecond_too_early(tmp_path: Path) -> None:
     assert [] == check(tmp_path, log.seal()).findings
 
 
-def test_others_of_exactly_the_bound_judge_nobody(tmp_path: Path) -> None:
-    """Three for: the others of each are 2197224, which is not beyond 2197224."""
+def test_no_evidence_if_other_votes_equal_the_threshold(tmp_path: Path) -> None:
+    """With three votes in favour, each voter's peers sum to 2197224, which does not exceed the threshold of 2197224."""
     log = VotesLog().genesis()
     for name in log.agents(3):
         log.vote(name, 1)
@@ -219,7 +219,7 @@ def test_the_author_earns_nothing(tmp_path: Path) -> None:
     assert [] == check(tmp_path, log.seal()).findings
 
 
-def test_what_settles_the_other_way_is_taken_back_and_judged_no_more(tmp_path: Path) -> None:
+def test_reversed_settlement_revokes_evidence_for_good(tmp_path: Path) -> None:
     log = settled()
     for name, weight in [(f"a{number}", FOUR) for number in range(5)] + [("a5", ONE_AND_A_HALF)]:
         log.vote(name, 1, -1, weight)
@@ -231,7 +231,7 @@ def test_what_settles_the_other_way_is_taken_back_and_judged_no_more(tmp_path: P
     assert [(0, 0), (0, 0)] == [earned(report, name) for name in ("a0", "a5")]
 
 
-def test_a_resolution_counts_three_at_once_and_can_be_turned_and_taken_back(tmp_path: Path) -> None:
+def test_resolution_counts_triple_and_can_be_reversed_or_withdrawn(tmp_path: Path) -> None:
     log = VotesLog().genesis()
     log.agents(3)
     log.vote("a0", 1, 1)
@@ -257,7 +257,7 @@ def test_a_resolution_counts_three_at_once_and_can_be_turned_and_taken_back(tmp_
     assert (STANDARD, "none", None, 0) == told(after)
 
 
-def test_untrusted_agents_weigh_a_quarter_of_the_vouched_at_most(tmp_path: Path) -> None:
+def test_untrusted_weight_is_capped_at_a_quarter_of_vouched_weight(tmp_path: Path) -> None:
     """Right three times by resolutions, of which each counts three.
 
     Beta(4, 1): .8 − sqrt(4 / 150) = .636701, odds 1.752551, ln .561072. Beta(7, 1): .875 − sqrt(7 / 576) = .764760, odds
@@ -278,7 +278,7 @@ def test_untrusted_agents_weigh_a_quarter_of_the_vouched_at_most(tmp_path: Path)
     assert (STANDARD - 274_653, "none", None, 0) == told(report)
 
 
-def test_votes_of_a_lowered_agent_count_with_the_lower_levels_weight(tmp_path: Path) -> None:
+def test_votes_of_a_demoted_agent_use_the_lower_weight(tmp_path: Path) -> None:
     log = VotesLog().genesis()
     log.agent("a0", "trusted")
     log.vote("a0", 1)
@@ -290,7 +290,7 @@ def test_votes_of_a_lowered_agent_count_with_the_lower_levels_weight(tmp_path: P
     assert [STANDARD, STANDARD, 0, 0] == sums
 
 
-def test_three_on_each_side_are_contested_and_quorum_counts_vouched_agents(tmp_path: Path) -> None:
+def test_three_against_three_is_contested_and_quorum_needs_vouched_agents(tmp_path: Path) -> None:
     log = VotesLog().genesis()
     for at, name in enumerate(log.agents(6)):
         log.vote(name, 1, 1 if at < 3 else -1)
@@ -318,7 +318,7 @@ def test_the_linear_rule_counts_votes_and_settles_nothing(tmp_path: Path) -> Non
     assert (4 * STANDARD, "none", 14, 0) == told(after)
 
 
-def test_another_policy_judges_anew_and_what_is_verified_by_it_is_due_then(tmp_path: Path) -> None:
+def test_policy_change_recomputes_verdicts_and_settlement_times(tmp_path: Path) -> None:
     log = settled().wait(hours=-24)
     log.policy(threshold_e6=100_000_000)
     log.wait(days=2).vote("a0", 2, 1, STANDARD)
@@ -456,7 +456,7 @@ def test_one_edit_is_one_finding(tmp_path: Path) -> None:
         assert [("AGENT_SIG", str(at))] == [(found["code"], found["id"]) for found in report.findings]
 
 
-def test_an_event_for_another_log_is_said_to_be_one(tmp_path: Path) -> None:
+def test_event_for_another_log_is_reported(tmp_path: Path) -> None:
     log = small()
     foreign(log)
 
@@ -541,7 +541,7 @@ TRUSTED_FORMS: list[tuple[int, str, Any]] = [
 
 
 @pytest.mark.parametrize(("at", "name", "value"), TRUSTED_FORMS)
-def test_an_event_of_another_form_is_no_leaf(at: int, name: str, value: Any) -> None:
+def test_malformed_event_is_refused(at: int, name: str, value: Any) -> None:
     row = small().rows[at]
     assert verify.parse_vote_leaf(line_of(row)) == row
 
@@ -577,7 +577,7 @@ def line_of(row: Row) -> bytes:
         (5, "more", None),
     ],
 )
-def test_a_leaf_of_another_form_is_none(at: int, name: str, value: Any) -> None:
+def test_malformed_leaf_is_refused(at: int, name: str, value: Any) -> None:
     row = {**small().rows[at], name: value}
 
     assert verify.parse_vote_leaf(line_of(row)) is None
@@ -600,14 +600,14 @@ def test_a_leaf_of_another_form_is_none(at: int, name: str, value: Any) -> None:
         lambda line: b"",
     ],
 )
-def test_a_line_in_another_form_than_the_canonical_is_no_leaf(change: Callable[[bytes], bytes]) -> None:
+def test_non_canonical_line_is_refused(change: Callable[[bytes], bytes]) -> None:
     line = small().lines[5]
 
     assert change(line) != line
     assert verify.parse_vote_leaf(change(line)) is None
 
 
-def test_text_outside_of_ascii_and_quotes_are_read_as_they_are_written() -> None:
+def test_non_ascii_text_and_quotes_round_trip() -> None:
     log = VotesLog().genesis()
     log.agent("a0", projects=['"q"', "\\", "ä", "\U0001f375"])
     row = log.vote("a0", author='Ädä "the\\" 🍵')
@@ -615,7 +615,7 @@ def test_text_outside_of_ascii_and_quotes_are_read_as_they_are_written() -> None
     assert row == verify.parse_vote_leaf(log.lines[-1])
 
 
-def test_the_bounds_are_those_of_the_package() -> None:
+def test_limits_match_the_package() -> None:
     expected = (witnesses_trust_file.TRUST_NAMES_MAX, limits.EVENT_TEXT_CHARS_MAX, limits.CLOCK_JUMP_DAYS)
 
     assert expected == (verify.TRUST_NAMES_MAX, verify.TEXT_CHARS_MAX, verify.JUMP_DAYS)
@@ -642,14 +642,14 @@ def test_json_that_names_another_log_than_its_leaves_is_refused(tmp_path: Path) 
         assert 3 == verify.verify_path(path).exit_code
 
 
-def test_an_empty_first_line_is_not_passed_over(tmp_path: Path) -> None:
+def test_empty_first_line_is_a_finding(tmp_path: Path) -> None:
     path = tmp_path / "bundle.json"
     path.write_text(small().document(leaves=["", *(line.decode() for line in small().lines)]))
 
     assert "LEAF_FORM" in codes(verify.verify_path(path))
 
 
-def test_a_genesis_that_is_not_the_trusted_one_is_another_log(tmp_path: Path, trust: Path) -> None:
+def test_untrusted_genesis_is_an_origin_finding(tmp_path: Path, trust: Path) -> None:
     log = small()
     log.rows[0]["event"]["policy"]["quorum"] = 1
     resign(log.rows[0], "admin")
@@ -658,7 +658,7 @@ def test_a_genesis_that_is_not_the_trusted_one_is_another_log(tmp_path: Path, tr
     assert {"ORIGIN"} == codes(check(tmp_path, log, trust))
 
 
-def test_a_checkpoint_is_signed_by_the_key_that_the_log_names_at_its_size(tmp_path: Path) -> None:
+def test_checkpoint_must_use_the_log_key_valid_at_its_size(tmp_path: Path) -> None:
     log = large()
     at = next(row["idx"] for row in log.rows if row["kind"] == "restored")
     (tmp_path / "trust").write_text(f"log {vkey(key_of('log two'))}\n")
@@ -672,7 +672,7 @@ def test_a_checkpoint_is_signed_by_the_key_that_the_log_names_at_its_size(tmp_pa
     assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, log))
 
 
-def test_outside_memory_finds_what_the_key_of_the_log_cannot_hide(tmp_path: Path, trust: Path) -> None:
+def test_saved_checkpoints_detect_rewrites_made_with_the_log_key(tmp_path: Path, trust: Path) -> None:
     log, kept = small(), tmp_path / "kept"
     kept.write_text(log.notes[-1])
     short = log.copy()
@@ -728,7 +728,7 @@ def test_the_last_checkpoint_needs_the_quorum_of_witnesses(
     assert not enough or f"cosigned by {len(names)} of" in str(report)
 
 
-def test_a_bad_cosignature_of_a_trusted_witness_is_no_valid_checkpoint(tmp_path: Path) -> None:
+def test_bad_cosignature_of_a_trusted_witness_fails_the_checkpoint(tmp_path: Path) -> None:
     log = small()
     log.notes[-1] = cosign(log.notes[-2], key_of("w1"), "w1.example").replace(log.notes[-2], log.notes[-1])
     thief = small()
@@ -739,7 +739,7 @@ def test_a_bad_cosignature_of_a_trusted_witness_is_no_valid_checkpoint(tmp_path:
     assert {"CHECKPOINT_SIG"} == codes(check(tmp_path, thief, believed(tmp_path / "t", LOG, W1, "quorum w1")))
 
 
-def test_as_many_keys_of_the_log_must_sign_as_the_threshold_says(tmp_path: Path) -> None:
+def test_log_signatures_must_meet_the_threshold(tmp_path: Path) -> None:
     keys = [f"log {vkey(key_of(name))}" for name in ("log", "log two", "log three")]
     log = small()
     line = log.note(None, "log two").rpartition("\n— ")[2]
@@ -787,7 +787,7 @@ def test_one_key_may_sign_two_logs(tmp_path: Path) -> None:
         ["policy"],
     ],
 )
-def test_a_trust_file_that_is_not_understood_checks_nothing(tmp_path: Path, lines: list[str]) -> None:
+def test_invalid_trust_file_aborts_verification(tmp_path: Path, lines: list[str]) -> None:
     report = check(tmp_path, small(), believed(tmp_path / "t", LOG, *lines))
 
     assert (3, []) == (report.exit_code, report.findings)
@@ -811,7 +811,7 @@ def replaced(at: int) -> VotesLog:
     return log.seal()
 
 
-def test_receipts_of_what_is_there_are_fine(tmp_path: Path, trust: Path) -> None:
+def test_receipts_of_included_votes_verify(tmp_path: Path, trust: Path) -> None:
     log = small()
     lines = [log.receipt(at, promise=log.promise(at), proof=log.proof(at)) for at in (5, 6, 9)]
 
@@ -838,7 +838,7 @@ def test_a_dropped_vote_is_found_by_its_receipt(tmp_path: Path, trust: Path, tru
     assert (0, True) == (nothing.exit_code, "--  1 receipt that no key of this log vouches for" in nothing.notes)
 
 
-def test_receipts_that_the_log_did_not_sign_are_not_believed(tmp_path: Path) -> None:
+def test_receipts_not_signed_by_the_log_are_ignored(tmp_path: Path) -> None:
     log = small()
     other = log.copy()
     other.log = "thief"
@@ -854,7 +854,7 @@ def test_receipts_that_the_log_did_not_sign_are_not_believed(tmp_path: Path) -> 
     assert ([], True) == (report.findings, "--  4 receipts that no key of this log vouches for" in report.notes)
 
 
-def test_later_lines_add_to_earlier_ones_or_take_their_place(tmp_path: Path) -> None:
+def test_later_receipt_lines_extend_or_replace_earlier_ones(tmp_path: Path) -> None:
     log = small()
     moved = replaced(9)
     moved.put("vote", ["a2"], STANDARD, **log.rows[9]["event"])
@@ -878,7 +878,7 @@ def test_receipts_of_another_log_are_only_noted(tmp_path: Path) -> None:
     assert (0, True) == (report.exit_code, "--  1 receipt of another log" in report.notes)
 
 
-def test_a_torn_last_receipt_is_passed_over_and_other_damage_is_not(tmp_path: Path) -> None:
+def test_only_a_torn_last_receipt_is_tolerated(tmp_path: Path) -> None:
     log = small()
     whole = log.receipt(9, proof=log.proof(9))
     kept = tmp_path / "kept"
@@ -995,7 +995,7 @@ def long_log(votes: int) -> VotesLog:
     return log
 
 
-def test_other_processes_find_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_worker_processes_give_the_same_findings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(verify._Signatures, "ENOUGH", 100)
     log = long_log(200)
     assert [] == check(tmp_path, log.seal(), jobs=2).findings
@@ -1007,7 +1007,7 @@ def test_other_processes_find_the_same(tmp_path: Path, monkeypatch: pytest.Monke
     assert [("AGENT_SIG", "7"), ("AGENT_SIG", "190")] == [(found["code"], found["id"]) for found in report.findings]
 
 
-def test_the_memory_needed_is_bounded_by_what_is_held_and_not_by_the_log(tmp_path: Path) -> None:
+def test_memory_use_depends_on_state_not_log_length(tmp_path: Path) -> None:
     assert [] == check(tmp_path, small()).findings  # makes the tables that signatures are checked with
     log = VotesLog().genesis()
     log.agent("a0")
@@ -1048,7 +1048,7 @@ PRIME = 2**255 - 19
 TABLES: dict[bool, Any] = {}
 
 
-def test_a_key_that_signs_often_is_judged_as_before() -> None:
+def test_frequently_used_key_is_verified_the_same_way() -> None:
     key = key_of("busy")
     public_key = bytes(key.verify_key)
     verify._public.cache_clear()
@@ -1067,7 +1067,7 @@ PYTHONS = list(dict.fromkeys([*interpreters.named()[:2], interpreters.named()[-1
 
 
 @pytest.mark.parametrize("python", PYTHONS)
-def test_the_file_alone_checks_a_votes_log_with_other_processes(tmp_path: Path, python: str) -> None:
+def test_standalone_script_checks_a_votes_log_with_workers(tmp_path: Path, python: str) -> None:
     interpreters.needed(python)
     alone = tmp_path / "alone"
     alone.mkdir()
@@ -1100,7 +1100,7 @@ def test_the_file_alone_checks_a_votes_log_with_other_processes(tmp_path: Path, 
 
 @settings(max_examples=examples(40, 400), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.data())
-def test_no_bundle_makes_the_verifier_crash_and_no_changed_one_is_valid(tmp_path: Path, data: st.DataObject) -> None:
+def test_mutated_bundle_never_crashes_or_verifies(tmp_path: Path, data: st.DataObject) -> None:
     path = tmp_path / "fuzzed"
     shutil.rmtree(path, ignore_errors=True)
     part = FUZZED.directory(path) / "leaves.jsonl"

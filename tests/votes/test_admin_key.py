@@ -1,4 +1,4 @@
-"""The admin key: plain or under a passphrase, changed from one to the other at once, rotated in its form."""
+"""The admin key file: plain or passphrase-protected, converted atomically, and rotated in the same form."""
 
 import base64
 import os
@@ -65,18 +65,18 @@ def test_a_locked_key_opens_with_its_passphrase_only(admin: AdminKeyFile) -> Non
     assert base64.b64encode(made.seed).decode() not in admin.path.read_text()
 
 
-def test_the_file_says_how_hard_it_is_to_open_and_is_opened_so(admin: AdminKeyFile) -> None:
+def test_kdf_cost_is_stored_in_the_file_and_used_to_open_it(admin: AdminKeyFile) -> None:
     made = AdminKeyFile(admin.path, ORIGIN, KdfCost(2, 16384)).make("secret")
 
     assert f"cortex-admin-key/v1 {ORIGIN} locked 2 16384" == admin.path.read_text().rpartition(" ")[0]
     assert made == admin.open("secret")
 
 
-def test_without_a_word_about_it_a_passphrase_costs_what_libsodium_calls_moderate(tmp_path: Path) -> None:
+def test_default_kdf_cost_is_libsodium_moderate(tmp_path: Path) -> None:
     assert KdfCost(3, 256 << 20) == AdminKeyFile(tmp_path / "key", ORIGIN).hardness
 
 
-def test_a_plain_key_is_not_taken_for_one_under_a_passphrase(admin: AdminKeyFile) -> None:
+def test_plain_key_is_not_mistaken_for_a_locked_one(admin: AdminKeyFile) -> None:
     made = admin.make()
 
     with pytest.raises(Conflict, match="exists already, without a passphrase"):
@@ -113,14 +113,14 @@ def test_two_locked_files_of_one_key_differ(admin: AdminKeyFile) -> None:
     assert first != admin.path.read_text()
 
 
-def test_one_passphrase_is_one_however_its_letters_are_composed(admin: AdminKeyFile) -> None:
+def test_passphrase_is_unicode_normalized(admin: AdminKeyFile) -> None:
     made = admin.make("cl\u00e9")
 
     assert made == admin.open("cle\u0301")
 
 
 @pytest.mark.parametrize("passphrase", ["", "x" * (limits.PASSPHRASE_CHARS_MAX + 1), "\ud800"])
-def test_what_is_no_passphrase_is_refused_and_nothing_is_made(admin: AdminKeyFile, passphrase: str) -> None:
+def test_invalid_passphrase_is_refused_and_creates_no_key(admin: AdminKeyFile, passphrase: str) -> None:
     with pytest.raises(Invalid, match="passphrase"):
         admin.make(passphrase)
 
@@ -133,7 +133,7 @@ def test_the_longest_passphrase_is_taken(admin: AdminKeyFile) -> None:
 
 @settings(max_examples=20)
 @given(st.text(min_size=1, max_size=30).filter(lambda text: not any("\ud800" <= c <= "\udfff" for c in text)))
-def test_every_passphrase_opens_what_it_locked(tmp_path_factory: pytest.TempPathFactory, passphrase: str) -> None:
+def test_any_passphrase_round_trips(tmp_path_factory: pytest.TempPathFactory, passphrase: str) -> None:
     admin = AdminKeyFile(tmp_path_factory.mktemp("admin") / "key", ORIGIN, EASY)
 
     assert admin.make(passphrase) == admin.open(passphrase)
@@ -175,7 +175,7 @@ JUNK = {
 
 
 @pytest.mark.parametrize("content", JUNK.values(), ids=JUNK)
-def test_a_file_that_is_no_admin_key_is_told_and_stays(admin: AdminKeyFile, content: str) -> None:
+def test_invalid_key_file_is_reported_and_left_unchanged(admin: AdminKeyFile, content: str) -> None:
     admin.make()
     admin.path.write_text(content)
 
@@ -215,7 +215,7 @@ def test_an_admin_key_that_others_may_read_is_refused(admin: AdminKeyFile) -> No
 
 
 @pytest.mark.parametrize("passphrase", [None, "secret"])
-def test_a_rotation_keeps_the_form_and_takes_up_what_a_crash_left(admin: AdminKeyFile, passphrase: str | None) -> None:
+def test_rotation_keeps_the_form_and_resumes_after_a_crash(admin: AdminKeyFile, passphrase: str | None) -> None:
     old = admin.make(passphrase)
     state = admin.state
     prepared = admin.prepare_next(passphrase)
@@ -242,7 +242,7 @@ def test_a_locked_key_is_rotated_with_its_passphrase_only(admin: AdminKeyFile) -
     assert not admin.path.with_name(f"{admin.path.name}.next").exists()
 
 
-def test_the_form_does_not_change_in_the_middle_of_a_rotation(admin: AdminKeyFile) -> None:
+def test_locking_cannot_change_during_a_rotation(admin: AdminKeyFile) -> None:
     admin.make()
     prepared = admin.prepare_next()
 
@@ -254,7 +254,7 @@ def test_the_form_does_not_change_in_the_middle_of_a_rotation(admin: AdminKeyFil
     assert prepared == admin.open("secret")
 
 
-def test_threads_that_make_it_at_once_use_one(admin: AdminKeyFile) -> None:
+def test_concurrent_creation_yields_one_key(admin: AdminKeyFile) -> None:
     made: list[bytes] = []
     threads = [threading.Thread(target=lambda: made.append(admin.make("secret").seed)) for _ in range(8)]
 

@@ -1,4 +1,4 @@
-"""The admin key and the rules through operations: locked, rotated, lost; and a clock that jumped."""
+"""Admin operations: locking, rotating and losing the admin key, setting the policy, and confirming clock jumps."""
 
 import os
 import stat
@@ -71,13 +71,13 @@ def test_the_admin_key_is_shown_with_its_file_and_its_state(begun: Memory) -> No
     assert os.name == "nt" or 0o600 == stat.S_IMODE(Path(found.path).stat().st_mode)
 
 
-def test_where_there_is_no_log_there_is_no_admin_key(memory: Memory) -> None:
+def test_no_admin_key_without_a_log(memory: Memory) -> None:
     for request in (ShowAdmin(), LockAdmin(), UnlockAdmin(), RotateAdmin(), ConfirmClock()):
         with pytest.raises(NotFound, match="no votes log yet"):
             memory.call(request)
 
 
-def test_an_admin_key_that_is_elsewhere_is_told(begun: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_missing_admin_key_is_reported(begun: Memory, opening: Opening, tmp_path: Path) -> None:
     away = file_of(begun).path.rename(tmp_path / "away.key")
 
     found = begun.call(ShowAdmin())
@@ -91,7 +91,7 @@ def test_an_admin_key_that_is_elsewhere_is_told(begun: Memory, opening: Opening,
     assert [] == list(file_of(begun).path.parent.iterdir())
 
 
-def test_another_key_in_the_place_is_told_and_signs_nothing(begun: Memory) -> None:
+def test_wrong_admin_key_is_reported_and_signs_nothing(begun: Memory) -> None:
     file = file_of(begun)
     file.path.unlink()
     file.make()
@@ -138,7 +138,7 @@ def test_without_a_passphrase_nothing_is_locked_or_unlocked(begun: Memory) -> No
         assert "CORTEX_ADMIN_PASSPHRASE" in caught.value.hint
 
 
-def test_a_key_that_is_not_locked_or_locked_already_is_told_so_without_a_passphrase(begun: Memory) -> None:
+def test_redundant_lock_or_unlock_is_reported_without_a_passphrase(begun: Memory) -> None:
     refused(begun, UnlockAdmin(), Conflict, "is not locked")
     file_of(begun).lock(SECRET)
 
@@ -155,7 +155,7 @@ def test_a_wrong_passphrase_opens_nothing(begun: Memory, opening: Opening) -> No
         wrong.call(LockAdmin())
 
 
-def test_a_passphrase_is_in_no_answer_and_no_error(begun: Memory, opening: Opening) -> None:
+def test_passphrase_is_hidden_in_responses_and_errors(begun: Memory, opening: Opening) -> None:
     file_of(begun).lock(SECRET)
 
     told = [str(opening(admin_passphrase=SECRET).call(ShowAdmin()))]
@@ -169,9 +169,7 @@ def test_a_passphrase_is_in_no_answer_and_no_error(begun: Memory, opening: Openi
 
 
 @pytest.mark.parametrize("secret", [None, SECRET])
-def test_a_rotated_admin_key_signs_no_more_and_the_new_one_does(
-    begun: Memory, opening: Opening, secret: str | None
-) -> None:
+def test_only_the_new_key_signs_after_rotation(begun: Memory, opening: Opening, secret: str | None) -> None:
     file = file_of(begun)
     before = begun.call(ShowAdmin()).admin
     if secret:
@@ -196,7 +194,7 @@ def test_an_old_admin_key_is_refused(begun: Memory, opening: Opening, tmp_path: 
     refused(opening(admin_key=old), TrustAgent(name="bob", level="trusted"), KeyNotValid, "not the admin key")
 
 
-def test_a_rotation_that_the_log_has_and_the_file_not_is_finished_by_whatever_signs_next(begun: Memory) -> None:
+def test_next_signing_operation_completes_an_interrupted_rotation(begun: Memory) -> None:
     path = file_of(begun).path
     for request in (RotateAdmin(), TrustAgent(name="bob", level="trusted"), SetPolicy(rule="linear")):
         old = path.read_bytes()
@@ -215,7 +213,7 @@ def test_a_rotation_that_the_log_has_and_the_file_not_is_finished_by_whatever_si
         assert before + (not isinstance(request, RotateAdmin)) == size(begun)
 
 
-def test_a_key_that_was_prepared_and_not_told_is_used(begun: Memory) -> None:
+def test_prepared_but_unlogged_key_is_reused(begun: Memory) -> None:
     prepared = file_of(begun).prepare_next()
 
     before = begun.call(TrustAgent(name="bob", level="trusted"))
@@ -224,7 +222,7 @@ def test_a_key_that_was_prepared_and_not_told_is_used(begun: Memory) -> None:
     assert ("trusted", prepared.public.hex()) == (before.level, done.admin)
 
 
-def test_the_form_of_the_key_stays_while_a_rotation_is_under_way(begun: Memory, opening: Opening) -> None:
+def test_locking_cannot_change_during_a_rotation(begun: Memory, opening: Opening) -> None:
     file_of(begun).prepare_next()
 
     refused(opening(admin_passphrase=SECRET), LockAdmin(), Conflict, "a rotation is under way")
@@ -238,7 +236,7 @@ def test_an_interrupted_rotation_of_a_locked_key_takes_its_passphrase(begun: Mem
     refused(begun, TrustAgent(name="bob", level="trusted"), Locked, "is locked")
 
 
-def test_rotations_at_once_come_one_after_the_other(memory: Memory) -> None:
+def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
     memory.clock.set(times.now())
     memory.call(AddAgent(name="bob"))
 
@@ -250,7 +248,7 @@ def test_rotations_at_once_come_one_after_the_other(memory: Memory) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="no SIGKILL")
-def test_whenever_a_rotation_is_killed_the_next_command_goes_on(memory: Memory) -> None:
+def test_next_command_works_after_a_rotation_is_killed(memory: Memory) -> None:
     memory.clock.set(times.now())
     memory.call(AddAgent(name="bob"))
     levels: tuple[Any, Any] = ("standard", "trusted")
@@ -287,7 +285,7 @@ def test_the_rules_are_read_without_a_log_and_without_the_admin_key(memory: Memo
     assert before.policy == after.policy
 
 
-def test_a_rule_and_single_parameters_are_set_and_the_rest_stays(begun: Memory) -> None:
+def test_policy_update_changes_only_the_specified_parameters(begun: Memory) -> None:
     first = begun.call(SetPolicy(rule="linear", parameters={"quorum": 2, "prior.standard.for": 4}))
     second = begun.call(SetPolicy(parameters={"prior.trusted.against": 2}))
 
@@ -300,7 +298,7 @@ def test_a_rule_and_single_parameters_are_set_and_the_rest_stays(begun: Memory) 
     assert {"half_life_days": WEIGHTED.half_life_days}.items() <= second.policy.items()
 
 
-def test_what_is_in_force_already_is_no_event_and_needs_no_key(begun: Memory) -> None:
+def test_unchanged_policy_adds_no_event_and_needs_no_key(begun: Memory) -> None:
     file_of(begun).path.unlink()
     before = size(begun)
 
@@ -319,7 +317,7 @@ def test_what_is_in_force_already_is_no_event_and_needs_no_key(begun: Memory) ->
     ],
     ids=str,
 )  # fmt: skip
-def test_what_is_no_parameter_or_out_of_its_bounds_is_refused(begun: Memory, parameters: dict[str, int]) -> None:
+def test_unknown_or_out_of_range_parameter_is_refused(begun: Memory, parameters: dict[str, int]) -> None:
     before = size(begun)
 
     with pytest.raises(Invalid):
@@ -328,7 +326,7 @@ def test_what_is_no_parameter_or_out_of_its_bounds_is_refused(begun: Memory, par
     assert before == size(begun)
 
 
-def test_facts_are_judged_by_new_rules_at_once(begun: Memory) -> None:
+def test_new_policy_applies_to_verdicts_immediately(begun: Memory) -> None:
     fact = begun.store("Invoices leave on the 3rd")
     begun.call(CastVote(id=fact.id, vote=1, agent="bob"))
 
@@ -356,7 +354,7 @@ def test_both_logs_of_a_file_name_the_same_node(memory: Memory) -> None:
     assert node_of(memory) == origin.split("/")[2]
 
 
-def test_a_log_is_begun_with_the_key_that_a_killed_process_left(opening: Opening, tmp_path: Path) -> None:
+def test_new_log_reuses_the_key_left_by_a_killed_process(opening: Opening, tmp_path: Path) -> None:
     place = tmp_path / "usb" / "admin.key"
     memory = opening(admin_key=str(place))
     memory.store("one")
@@ -369,7 +367,7 @@ def test_a_log_is_begun_with_the_key_that_a_killed_process_left(opening: Opening
     assert (left.origin, key.public.hex()) == (origin, memory.call(ShowAgent(name="ann")).admin)
 
 
-def test_the_admin_key_of_another_log_begins_none_and_nothing_is_written(opening: Opening, tmp_path: Path) -> None:
+def test_admin_key_of_another_log_cannot_create_a_log(opening: Opening, tmp_path: Path) -> None:
     place = tmp_path / "admin.key"
     first = opening(admin_key=str(place))
     first.call(InitVoteLog())
@@ -384,7 +382,7 @@ def test_the_admin_key_of_another_log_begins_none_and_nothing_is_written(opening
 
 
 @pytest.mark.parametrize("shown", ["agent", "custody", "locked", "next", "verified"])
-def test_a_key_whose_log_was_used_begins_no_other(opening: Opening, tmp_path: Path, shown: str) -> None:
+def test_key_of_a_used_log_cannot_create_another(opening: Opening, tmp_path: Path, shown: str) -> None:
     memory = opening(admin_key=str(tmp_path / "admin.key"))
     memory.store("one")
     file = AdminKeyFile(tmp_path / "admin.key", logs.new_origin(node_of(memory)), EASY)
@@ -403,7 +401,7 @@ def test_a_key_whose_log_was_used_begins_no_other(opening: Opening, tmp_path: Pa
     refused(memory, InitVoteLog(), Conflict, "admin key of another log")
 
 
-def test_requests_that_begin_a_log_at_once_begin_one(opening: Opening, tmp_path: Path) -> None:
+def test_concurrent_requests_create_one_log(opening: Opening, tmp_path: Path) -> None:
     memory = opening(admin_key=str(tmp_path / "admin.key"))
 
     done = memory.together([AddAgent(name=name) for name in "abcd"])
@@ -412,7 +410,7 @@ def test_requests_that_begin_a_log_at_once_begin_one(opening: Opening, tmp_path:
     assert [1] == [count for (count,) in memory.sql().execute("SELECT count(*) FROM vote_log")]
 
 
-def test_only_the_request_that_began_the_log_says_where_its_admin_key_is(opening: Opening) -> None:
+def test_only_the_request_that_created_the_log_shows_the_key_path(opening: Opening) -> None:
     by_agent, by_word, by_init = (opening(f"{name}.db") for name in ("agent", "word", "init"))
     fact = by_word.store("Invoices leave on the 3rd")
     by_init.call(InitVoteLog())
@@ -429,13 +427,13 @@ def test_only_the_request_that_began_the_log_says_where_its_admin_key_is(opening
     assert str(file_of(by_agent).path) in notes[0][0]
 
 
-def test_of_requests_that_begin_a_log_at_once_one_says_so(memory: Memory) -> None:
+def test_one_concurrent_request_reports_creating_the_log(memory: Memory) -> None:
     done = memory.together([AddAgent(name=name) for name in "abcd"])
 
     assert 1 == sum("begins here" in " ".join(each.notes) for each in done)
 
 
-def test_a_refusal_that_began_the_log_says_where_its_admin_key_is(memory: Memory) -> None:
+def test_refused_request_that_created_the_log_shows_the_key_path(memory: Memory) -> None:
     fact = memory.store("Invoices leave on the 3rd")
     with pytest.raises(NotFound) as caught:
         memory.call(CastVote(id="00000000", vote=1))
@@ -449,7 +447,7 @@ def test_a_refusal_that_began_the_log_says_where_its_admin_key_is(memory: Memory
 # A clock that jumped.
 
 
-def test_after_a_jump_nothing_is_taken_until_the_admin_confirms_the_clock(begun: Memory) -> None:
+def test_clock_jump_blocks_votes_until_the_admin_confirms(begun: Memory) -> None:
     fact = begun.store("Invoices leave on the 3rd")
     before = begun.clock.at
     begun.clock.advance(days=limits.CLOCK_JUMP_DAYS, microseconds=1)
@@ -465,7 +463,7 @@ def test_after_a_jump_nothing_is_taken_until_the_admin_confirms_the_clock(begun:
     refused(begun, ConfirmClock(), Conflict, "nothing to confirm")
 
 
-def test_what_was_verified_is_settled_by_the_confirmation_only(begun: Memory) -> None:
+def test_settlement_waits_for_clock_confirmation(begun: Memory) -> None:
     fact = begun.store("Invoices leave on the 3rd")
     for name in ("cem", "dov", "eva"):
         begun.call(AddAgent(name=name, trust="trusted"))
@@ -491,7 +489,7 @@ def test_within_thirty_days_there_is_nothing_to_confirm(begun: Memory) -> None:
     assert "trusted" == begun.call(TrustAgent(name="bob", level="trusted")).level
 
 
-def test_what_would_be_confirmed_is_shown_before_it_is(begun: Memory) -> None:
+def test_clock_confirmation_can_be_previewed(begun: Memory) -> None:
     before = begun.clock.at
     refused(begun, ConfirmClock(preview=True), Conflict, "nothing to confirm")
     begun.clock.advance(days=60)
@@ -516,7 +514,7 @@ def test_a_clock_centuries_ahead_is_never_confirmed_and_signs_nothing(begun: Mem
     assert 2 == begun.call(CastVote(id=fact.id, vote=1, agent="bob")).entry
 
 
-def test_a_clock_centuries_ahead_begins_no_log(memory: Memory) -> None:
+def test_clock_centuries_ahead_creates_no_log(memory: Memory) -> None:
     memory.clock.set(clock_check.CLOCK_END)
 
     refused(memory, InitVoteLog(), ClockAhead, "none is believed")
@@ -531,7 +529,7 @@ def test_a_jump_is_confirmed_with_the_admin_key_only(begun: Memory) -> None:
     refused(begun, ConfirmClock(), Forbidden, "is not on this machine")
 
 
-def test_a_person_settles_a_fact_with_the_key_that_was_rotated_to(begun: Memory) -> None:
+def test_rotated_key_can_resolve_a_fact(begun: Memory) -> None:
     fact = begun.store("Invoices leave on the 3rd")
     begun.call(RotateAdmin())
 

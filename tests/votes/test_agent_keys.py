@@ -1,4 +1,4 @@
-"""Key files of agents: private, never overwritten, found for the right agent and log, rotated without a gap."""
+"""Agent key files: private, never overwritten, bound to an agent and a log, and rotated safely."""
 
 import base64
 import os
@@ -95,7 +95,7 @@ def key_path(tmp_path: Path) -> Path:
     return agent_keys.agent_path(tmp_path / "home", ORIGIN, "bob")
 
 
-def test_a_key_lies_under_its_log_and_name(tmp_path: Path) -> None:
+def test_key_path_is_derived_from_log_and_name(tmp_path: Path) -> None:
     log = f"{NODE}-{INCARNATION}"
 
     assert log == agent_keys.log_folder(ORIGIN)
@@ -122,13 +122,13 @@ def test_a_key_lies_under_its_log_and_name(tmp_path: Path) -> None:
         f"cortex/votes/{NODE}/{INCARNATION[:-1]}٣",
     ],
 )
-def test_an_origin_of_another_shape_has_no_folder(origin: str) -> None:
+def test_malformed_origin_is_refused(origin: str) -> None:
     with pytest.raises(Corrupt, match="no origin of a votes log"):
         agent_keys.log_folder(origin)
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a/b", "a\\b", "a b", "a\n", "a+b", "é", "a" * 65, "a:b", "\0"])
-def test_what_is_no_name_has_no_file(tmp_path: Path, name: str) -> None:
+def test_invalid_name_is_refused(tmp_path: Path, name: str) -> None:
     for place in (agent_keys.agent_path, agent_keys.custody_path, agent_keys.receipts_path):
         with pytest.raises(Invalid, match="no name of an agent"):
             place(tmp_path, ORIGIN, name)
@@ -139,14 +139,14 @@ def test_what_is_no_name_has_no_file(tmp_path: Path, name: str) -> None:
 
 
 @given(names, names)
-def test_two_names_never_share_a_file_where_cases_are_one(one: str, other: str) -> None:
+def test_names_never_collide_on_case_insensitive_file_systems(one: str, other: str) -> None:
     first, second = (agent_keys.agent_path(Path(), ORIGIN, name).name.lower() for name in (one, other))
 
     assert (one == other) == (first == second)
 
 
 @given(names)
-def test_a_file_of_an_agent_stays_in_its_folder_and_is_no_device(name: str) -> None:
+def test_key_path_stays_in_its_folder_and_is_not_a_device(name: str) -> None:
     path = agent_keys.agent_path(Path("home"), ORIGIN, name)
 
     assert Path("home/agents") / agent_keys.log_folder(ORIGIN) == path.parent
@@ -166,7 +166,7 @@ def test_names_that_differ_by_case_have_keys_of_their_own(tmp_path: Path) -> Non
         assert FoundKey(key, "agent") == agent_keys.find(tmp_path, ORIGIN, name)
 
 
-def test_a_device_of_another_system_is_an_ordinary_name(tmp_path: Path) -> None:
+def test_windows_device_names_are_escaped(tmp_path: Path) -> None:
     found = [agent_keys.agent_path(tmp_path, ORIGIN, name).name for name in ("con", "con.x", "Con", "cons", "x.con")]
 
     assert ["con+.key", "con+.x.key", "+con.key", "cons.key", "x.con.key"] == found
@@ -184,7 +184,7 @@ def test_a_key_is_made_once_and_read_again(key_path: Path) -> None:
 
 
 @posix
-def test_a_key_and_its_folders_are_their_owners_only(tmp_path: Path, key_path: Path) -> None:
+def test_key_and_folders_are_private(tmp_path: Path, key_path: Path) -> None:
     before = os.umask(0)
     try:
         agent_keys.make(key_path, "bob", ORIGIN)
@@ -198,7 +198,7 @@ def test_a_key_and_its_folders_are_their_owners_only(tmp_path: Path, key_path: P
         folder = folder.parent
 
 
-def test_a_signature_verifies_under_the_public_half(key_path: Path) -> None:
+def test_signature_verifies_with_the_public_key(key_path: Path) -> None:
     key = agent_keys.make(key_path, "bob", ORIGIN)
 
     signature = key.sign(b"message")
@@ -218,7 +218,7 @@ def test_a_key_does_not_show_its_seed() -> None:
     assert "AgentKey(name='bob')" == repr(AgentKey("bob", SEED))
 
 
-def test_processes_that_make_one_key_at_once_use_one(tmp_path: Path) -> None:
+def test_concurrent_creation_yields_one_key(tmp_path: Path) -> None:
     rounds = 20
     processes = [start(MAKES_KEYS, ORIGIN) for _ in range(2)]
     try:
@@ -237,7 +237,7 @@ def test_processes_that_make_one_key_at_once_use_one(tmp_path: Path) -> None:
     assert {"bob.key"} == {path.name for path in tmp_path.glob("*/*")}
 
 
-def test_a_key_of_another_agent_or_log_is_refused_and_stays(key_path: Path) -> None:
+def test_key_of_another_agent_or_log_is_refused_and_left_unchanged(key_path: Path) -> None:
     agent_keys.make(key_path, "bob", ORIGIN)
     content = key_path.read_text()
 
@@ -248,7 +248,7 @@ def test_a_key_of_another_agent_or_log_is_refused_and_stays(key_path: Path) -> N
     assert content == key_path.read_text()
 
 
-def test_a_key_that_is_not_there_is_not_found(key_path: Path) -> None:
+def test_missing_key_is_not_found(key_path: Path) -> None:
     for reading in (agent_keys.load, agent_keys.import_key, agent_keys.prepare_next, agent_keys.take_next):
         with pytest.raises(NotFound, match="is not there"):
             reading(key_path)
@@ -272,7 +272,7 @@ JUNK = {
 
 
 @pytest.mark.parametrize("content", JUNK.values(), ids=JUNK)
-def test_a_file_that_is_no_key_is_told_and_stays(tmp_path: Path, content: str) -> None:
+def test_invalid_key_file_is_reported_and_left_unchanged(tmp_path: Path, content: str) -> None:
     path = written(tmp_path / "bob.key", content)
 
     for reading in (agent_keys.load, agent_keys.import_key, agent_keys.prepare_next, agent_keys.take_next):
@@ -285,7 +285,7 @@ def test_a_file_that_is_no_key_is_told_and_stays(tmp_path: Path, content: str) -
 
 
 @given(st.binary(max_size=300) | st.text(max_size=100).map(lambda text: text.encode("utf-8", "surrogatepass")))
-def test_bytes_of_any_kind_are_a_key_or_an_error_of_ours(
+def test_arbitrary_bytes_parse_or_raise_a_cortex_error(
     tmp_path_factory: pytest.TempPathFactory, content: bytes
 ) -> None:
     path = tmp_path_factory.getbasetemp() / "any.key"
@@ -298,7 +298,7 @@ def test_bytes_of_any_kind_are_a_key_or_an_error_of_ours(
 
 @posix
 @pytest.mark.parametrize("permissions", [0o640, 0o604, 0o660, 0o620, 0o601, 0o777])
-def test_a_key_that_others_may_open_is_refused_with_the_command_that_mends_it(tmp_path: Path, permissions: int) -> None:
+def test_key_with_loose_permissions_is_refused_with_a_fix(tmp_path: Path, permissions: int) -> None:
     path = tmp_path / "of bob.key"
     agent_keys.make(path, "bob", ORIGIN)
     path.chmod(permissions)
@@ -312,7 +312,7 @@ def test_a_key_that_others_may_open_is_refused_with_the_command_that_mends_it(tm
 
 
 @posix
-def test_a_folder_a_pipe_and_a_loop_are_told_without_waiting(tmp_path: Path) -> None:
+def test_folder_pipe_and_symlink_loop_are_reported_without_blocking(tmp_path: Path) -> None:
     folder, pipe, loop = tmp_path / "folder", tmp_path / "pipe", tmp_path / "loop"
     folder.mkdir()
     os.mkfifo(pipe, 0o600)
@@ -349,7 +349,7 @@ def test_the_agents_own_key_is_found_before_the_servers(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", [SEED_TEXT, SEED.hex(), SEED.hex().upper(), f"\n{SEED_TEXT}\r\n"])
-def test_a_seed_alone_is_brought_along_under_a_name(tmp_path: Path, text: str) -> None:
+def test_bare_seed_is_imported_under_a_name(tmp_path: Path, text: str) -> None:
     path = written(tmp_path / "seed", text)
 
     brought = agent_keys.import_key(path, "bob")
@@ -363,7 +363,7 @@ def test_a_seed_alone_is_brought_along_under_a_name(tmp_path: Path, text: str) -
         agent_keys.load(path)
 
 
-def test_a_key_file_is_brought_along_with_its_name(key_path: Path) -> None:
+def test_key_file_is_imported_with_its_name(key_path: Path) -> None:
     made = agent_keys.make(key_path, "bob", ORIGIN)
 
     assert made == agent_keys.import_key(key_path) == agent_keys.import_key(key_path, "bob", ORIGIN)
@@ -377,7 +377,7 @@ def test_a_seed_that_others_may_read_is_refused(tmp_path: Path) -> None:
         agent_keys.import_key(path, "bob")
 
 
-def test_a_prepared_key_is_used_again_until_it_takes_the_place(key_path: Path) -> None:
+def test_prepared_key_is_reused_until_it_is_activated(key_path: Path) -> None:
     old = agent_keys.make(key_path, "bob", ORIGIN)
 
     prepared = agent_keys.prepare_next(key_path)
@@ -405,7 +405,7 @@ def test_old_keys_are_kept_in_order_if_asked_for(key_path: Path) -> None:
         assert {0o600} == {mode(path) for path in key_path.parent.iterdir()}
 
 
-def test_a_rotation_that_was_cut_short_anywhere_is_finished_by_the_next(key_path: Path) -> None:
+def test_interrupted_rotation_is_finished_by_the_next(key_path: Path) -> None:
     old = agent_keys.make(key_path, "bob", ORIGIN)
     prepared = agent_keys.prepare_next(key_path)
     key_path.with_name("bob.key.1").write_bytes(key_path.read_bytes())  # kept, then the crash
@@ -416,7 +416,7 @@ def test_a_rotation_that_was_cut_short_anywhere_is_finished_by_the_next(key_path
     assert not key_path.with_name("bob.key.2").exists()
 
 
-def test_something_else_in_the_place_of_an_old_key_stays(key_path: Path) -> None:
+def test_unrelated_file_at_an_old_key_path_is_not_overwritten(key_path: Path) -> None:
     old = agent_keys.make(key_path, "bob", ORIGIN)
     key_path.with_name("bob.key.1").mkdir()
     key_path.with_name("bob.key.2").write_text("mine")
@@ -429,7 +429,7 @@ def test_something_else_in_the_place_of_an_old_key_stays(key_path: Path) -> None
     assert "mine" == key_path.with_name("bob.key.2").read_text()
 
 
-def test_no_more_old_keys_are_kept_than_the_limit(key_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_number_of_old_keys_is_limited(key_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(private_files, "OLD_KEYS_MAX", 1)
     first = agent_keys.make(key_path, "bob", ORIGIN)
     agent_keys.prepare_next(key_path)

@@ -21,7 +21,7 @@ def chosen(tmp_path: Path, **flags: Any) -> Settings:
     return settings.load(flags={"embedder_folder": tmp_path, **named}, environ={"CORTEX_HOME": str(tmp_path)})
 
 
-def test_the_local_model_is_chosen_and_missed_where_it_is_not_there(tmp_path: Path) -> None:
+def test_missing_local_model_suggests_pull(tmp_path: Path) -> None:
     given = chosen(tmp_path)
 
     assert model_files.VERSION == choose.embedder_name(given)
@@ -31,7 +31,7 @@ def test_the_local_model_is_chosen_and_missed_where_it_is_not_there(tmp_path: Pa
 
 
 @needs_model
-def test_the_local_model_is_opened_where_it_is(tmp_path: Path) -> None:
+def test_installed_local_model_is_opened(tmp_path: Path) -> None:
     given = chosen(tmp_path, folder=MODELS)
 
     assert choose.why_unavailable(given) is None
@@ -39,7 +39,7 @@ def test_the_local_model_is_opened_where_it_is(tmp_path: Path) -> None:
     assert model_files.VERSION == choose.open_embedder(given).name
 
 
-def test_a_model_that_was_cut_short_is_not_ready(tmp_path: Path) -> None:
+def test_truncated_model_is_not_ready(tmp_path: Path) -> None:
     (tmp_path / model_files.VERSION).mkdir()
     for file in model_files.ENGLISH.files:
         (tmp_path / model_files.VERSION / file.name).write_bytes(b"")
@@ -50,7 +50,7 @@ def test_a_model_that_was_cut_short_is_not_ready(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("flags", "missing"), [({}, "embedder.url"), ({"url": URL}, "embedder.model"), ({"model": "m"}, "embedder.url")]
 )
-def test_an_http_embedder_wants_a_url_and_a_model(tmp_path: Path, flags: dict[str, Any], missing: str) -> None:
+def test_http_embedder_requires_a_url_and_a_model(tmp_path: Path, flags: dict[str, Any], missing: str) -> None:
     given = chosen(tmp_path, kind="http", **flags)
 
     assert f"embedder.kind is http, and {missing} is not set" == choose.why_unavailable(given)
@@ -58,7 +58,7 @@ def test_an_http_embedder_wants_a_url_and_a_model(tmp_path: Path, flags: dict[st
         choose.open_embedder(given)
 
 
-def test_an_http_embedder_is_opened_without_asking_it(tmp_path: Path) -> None:
+def test_opening_an_http_embedder_sends_no_request(tmp_path: Path) -> None:
     given = chosen(tmp_path, kind="http", url=URL, model="m", key="secret", timeout_ms=2_000)
 
     assert choose.why_unavailable(given) is None
@@ -66,7 +66,7 @@ def test_an_http_embedder_is_opened_without_asking_it(tmp_path: Path) -> None:
     assert "cannot be reached" in (choose.try_embedder(given) or "")
 
 
-def test_none_is_none(tmp_path: Path) -> None:
+def test_kind_none_disables_the_embedder(tmp_path: Path) -> None:
     given = chosen(tmp_path, kind="none")
 
     assert choose.embedder_name(given) is None

@@ -1,4 +1,4 @@
-"""Getting the local model: sources that fail, files that are not what they should be, and whatever gets in between."""
+"""Downloading the local model: failing sources, wrong files and interruptions."""
 
 import hashlib
 import os
@@ -52,7 +52,7 @@ def left(target: Path) -> list[str]:
 
 
 @needs_model
-def test_what_a_source_has_is_installed(target: Path) -> None:
+def test_model_is_installed_from_a_source(target: Path) -> None:
     origin = download.pull(target, source=has(FOLDER))
 
     assert "a good one" == origin
@@ -61,7 +61,7 @@ def test_what_a_source_has_is_installed(target: Path) -> None:
 
 
 @needs_model
-def test_what_is_there_is_not_fetched_again(target: Path) -> None:
+def test_installed_model_is_not_downloaded_again(target: Path) -> None:
     shutil.copytree(FOLDER, target)
 
     assert "there already" == download.pull(target, source=BROKEN)
@@ -69,7 +69,7 @@ def test_what_is_there_is_not_fetched_again(target: Path) -> None:
 
 @needs_model
 @pytest.mark.parametrize("name", NAMES)
-def test_a_damaged_file_is_mended(target: Path, name: str) -> None:
+def test_damaged_file_is_repaired(target: Path, name: str) -> None:
     shutil.copytree(FOLDER, target)
     (target / name).write_bytes((target / name).read_bytes()[:-1] + b"\0\0")
 
@@ -78,7 +78,7 @@ def test_a_damaged_file_is_mended(target: Path, name: str) -> None:
     assert "whole" == model_files.state(target)
 
 
-def test_a_source_that_does_not_have_it_says_why(target: Path) -> None:
+def test_source_without_the_model_reports_the_cause(target: Path) -> None:
     with pytest.raises(Unavailable) as caught:
         download.pull(target, source=BROKEN)
 
@@ -87,14 +87,14 @@ def test_a_source_that_does_not_have_it_says_why(target: Path) -> None:
     assert [] == left(target)
 
 
-def test_a_program_that_cannot_be_run_is_said_so(target: Path) -> None:
+def test_unrunnable_downloader_is_reported(target: Path) -> None:
     source = Source("a lost one", lambda folder: [str(folder / "missing")])
 
     with pytest.raises(Unavailable, match="cannot be run"):
         download.pull(target, source=source)
 
 
-def test_another_file_than_the_pinned_one_is_refused_and_removed(target: Path) -> None:
+def test_file_with_the_wrong_hash_is_refused_and_removed(target: Path) -> None:
     code = "from pathlib import Path\nfor n in ('model.safetensors', 'tokenizer.json'): Path(sys.argv[1], n).write_text('x')"
 
     with pytest.raises(Corrupt, match=r"model\.safetensors has 1 bytes instead of 90868376"):
@@ -117,12 +117,12 @@ def test_weights_of_the_right_size_and_another_content_are_refused(target: Path,
     assert [] == left(target)
 
 
-def test_a_source_that_gives_nothing_is_unavailable(target: Path) -> None:
+def test_empty_download_is_unavailable(target: Path) -> None:
     with pytest.raises(Unavailable, match="holds no model"):
         download.pull(target, source=runs("pass"))
 
 
-def test_the_time_is_bounded_and_what_still_runs_is_ended(target: Path, tmp_path: Path) -> None:
+def test_timeout_kills_the_download(target: Path, tmp_path: Path) -> None:
     code = f"import os, time\nopen({str(tmp_path / 'pid')!r}, 'w').write(str(os.getpid()))\ntime.sleep(600)"
 
     with pytest.raises(Unavailable, match="not done in the time given"):
@@ -134,7 +134,7 @@ def test_the_time_is_bounded_and_what_still_runs_is_ended(target: Path, tmp_path
     assert [] == left(target)
 
 
-def test_a_pull_can_be_called_off(target: Path) -> None:
+def test_pull_can_be_cancelled(target: Path) -> None:
     stop = threading.Event()
 
     with pytest.raises(Unavailable, match="called off"):
@@ -143,7 +143,7 @@ def test_a_pull_can_be_called_off(target: Path) -> None:
     assert [] == left(target)
 
 
-def test_a_download_without_end_is_ended(target: Path) -> None:
+def test_endless_download_is_aborted(target: Path) -> None:
     code = (
         "import os\nhandle = os.open(sys.argv[1] + '/big', os.O_CREAT | os.O_WRONLY)\n"
         f"os.ftruncate(handle, {download.MODEL_DOWNLOAD_BYTES_MAX + 1})\nimport time\ntime.sleep(600)"
@@ -154,7 +154,7 @@ def test_a_download_without_end_is_ended(target: Path) -> None:
 
 
 @needs_model
-def test_progress_is_told_and_ends_where_it_should(target: Path) -> None:
+def test_progress_is_reported_up_to_the_total(target: Path) -> None:
     told: list[tuple[int, int, str]] = []
 
     download.pull(target, source=has(FOLDER), progress=lambda *each: told.append(each))
@@ -167,7 +167,7 @@ def test_progress_is_told_and_ends_where_it_should(target: Path) -> None:
 
 
 @needs_model
-def test_two_pulls_at_once_both_end_well(target: Path) -> None:
+def test_concurrent_pulls_both_succeed(target: Path) -> None:
     found: list[str | CortexError] = []
 
     def pull() -> None:
@@ -188,7 +188,7 @@ def test_two_pulls_at_once_both_end_well(target: Path) -> None:
 
 
 @pytest.mark.skipif(os.name != "posix", reason="kills a process")
-def test_killed_in_the_middle_no_half_model_is_left_and_the_rest_goes_with_a_later_pull(target: Path) -> None:
+def test_killed_pull_leaves_no_partial_model_and_the_next_cleans_up(target: Path) -> None:
     code = (
         "import sys\nfrom pathlib import Path\nfrom cortex.retrieval.embed import download\n"
         "source = download.Source('x', lambda folder: [sys.executable, '-c', 'import time; print(1); time.sleep(3)'])\n"
@@ -213,7 +213,7 @@ def test_killed_in_the_middle_no_half_model_is_left_and_the_rest_goes_with_a_lat
 
 @needs_model
 @pytest.mark.skipif(os.name != "posix", reason="needs limits of a process")
-def test_a_disk_that_takes_no_more_is_said_so_and_nothing_is_left(target: Path) -> None:
+def test_full_disk_is_reported_and_leaves_no_files(target: Path) -> None:
     code = (
         "import resource, sys\nfrom pathlib import Path\nfrom cortex.retrieval.embed import download\n"
         "from cortex.errors import CortexError\n"
@@ -232,14 +232,14 @@ def test_a_disk_that_takes_no_more_is_said_so_and_nothing_is_left(target: Path) 
 
 
 @pytest.mark.skipif(os.name != "posix" or os.geteuid() == 0, reason="root may write everywhere")
-def test_a_folder_that_cannot_be_written_is_said_so(tmp_path: Path) -> None:
+def test_unwritable_folder_is_reported(tmp_path: Path) -> None:
     (tmp_path / "closed").mkdir(mode=0o500)
 
     with pytest.raises(Unavailable, match="cannot be written"):
         download.pull(tmp_path / "closed" / "models" / "x", source=BROKEN)
 
 
-def test_a_file_where_the_folder_should_be_is_said_so(tmp_path: Path) -> None:
+def test_file_in_place_of_the_folder_is_reported(tmp_path: Path) -> None:
     (tmp_path / "models").write_text("")
 
     with pytest.raises(Unavailable, match="cannot be written"):
@@ -251,14 +251,14 @@ def test_a_file_where_the_folder_should_be_is_said_so(tmp_path: Path) -> None:
 
 @needs_model
 @pytest.mark.parametrize("form", ["folder", "file"])
-def test_a_converted_model_can_be_given(target: Path, form: str) -> None:
+def test_converted_model_is_accepted_as_a_source(target: Path, form: str) -> None:
     given = FOLDER if form == "folder" else FOLDER / model_files.ENGLISH.weights.name
 
     assert str(given) == download.pull(target, given=given)
     assert "whole" == model_files.state(target)
 
 
-def test_a_given_file_that_is_not_there_is_said_so(target: Path, tmp_path: Path) -> None:
+def test_missing_source_file_is_reported(target: Path, tmp_path: Path) -> None:
     with pytest.raises(NotFound, match="there is no"):
         download.pull(target, given=tmp_path / "missing")
 
@@ -278,7 +278,7 @@ def test_a_pipe_is_refused(target: Path, tmp_path: Path) -> None:
         download.pull(target, given=tmp_path / "pipe")
 
 
-def test_a_given_file_that_is_something_else_is_refused_and_left_where_it_is(target: Path, tmp_path: Path) -> None:
+def test_wrong_source_file_is_refused_and_left_in_place(target: Path, tmp_path: Path) -> None:
     (tmp_path / "notes.md").write_text("# Notes")
 
     with pytest.raises(Corrupt, match=r"notes\.md has 7 bytes instead of"):
@@ -340,7 +340,7 @@ def hub(
     server.server_close()
 
 
-def test_what_the_hub_has_is_refused_where_it_is_something_else(target: Path, hub: dict[str, bytes]) -> None:
+def test_wrong_file_from_the_hub_is_refused(target: Path, hub: dict[str, bytes]) -> None:
     hub.update({"model.safetensors": b"weights", "tokenizer.json": b"{}"})
 
     with pytest.raises(Corrupt, match=r"model\.safetensors has 7 bytes instead of 90868376"):
@@ -350,7 +350,7 @@ def test_what_the_hub_has_is_refused_where_it_is_something_else(target: Path, hu
 
 
 @pytest.mark.parametrize("accepted", [None, "Bearer hf_mine"], ids=["an expired login", "a mirror that demands one"])
-def test_a_login_is_sent_only_where_it_is_demanded(
+def test_credentials_are_sent_only_when_required(
     target: Path,
     hub: dict[str, bytes],
     logins: dict[str, list[str | None]],
@@ -367,7 +367,7 @@ def test_a_login_is_sent_only_where_it_is_demanded(
     assert {None, accepted} == set(logins["sent"])
 
 
-def test_a_hub_without_the_file_is_said_so(target: Path, hub: dict[str, bytes]) -> None:
+def test_file_missing_from_the_hub_is_reported(target: Path, hub: dict[str, bytes]) -> None:
     hub["model.safetensors"] = b"weights"
 
     with pytest.raises(Unavailable, match=r"on Hugging Face: .*404 .*/tokenizer\.json") as caught:
@@ -377,14 +377,14 @@ def test_a_hub_without_the_file_is_said_so(target: Path, hub: dict[str, bytes]) 
     assert [] == left(target)
 
 
-def test_without_a_network_the_cause_is_said(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_network_failure_reports_the_cause(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
 
     with pytest.raises(Unavailable, match=r"on Hugging Face: Cannot reach .*: offline mode is enabled"):
         download.pull(target)
 
 
-def test_a_login_in_the_address_of_a_mirror_is_not_told(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_credentials_in_a_mirror_url_are_hidden(target: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HF_ENDPOINT", "http://bob:hunter2@127.0.0.1:9")
     monkeypatch.setenv("HF_HUB_OFFLINE", "1")
 
@@ -394,9 +394,7 @@ def test_a_login_in_the_address_of_a_mirror_is_not_told(target: Path, monkeypatc
     assert "hunter2" not in str(caught.value)
 
 
-def test_what_the_hub_s_client_keeps_already_is_taken_without_a_network(
-    target: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_hub_client_cache_is_used_offline(target: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kept = tmp_path / "hub" / "hub" / "models--sentence-transformers--all-MiniLM-L6-v2"
     (kept / "refs").mkdir(parents=True)
     (kept / "refs" / "main").write_text("c" * 40)

@@ -86,7 +86,7 @@ def opened(server: Server, timeout_ms: int = 5_000) -> EndpointEmbedder:
     return EndpointEmbedder(server.url, "small-model", KEY, timeout_ms=timeout_ms)
 
 
-def test_texts_are_sent_in_the_openai_format_and_vectors_come_in_their_order(server: Server) -> None:
+def test_request_uses_the_openai_format_and_preserves_order(server: Server) -> None:
     found = opened(server).embed(["a", "bbb", "é"])
 
     assert [1.0, 3.0, 1.0] == found[:, 0].tolist()
@@ -107,7 +107,7 @@ def test_many_texts_go_in_several_requests(server: Server) -> None:
     assert 3 == len(server.asked)
 
 
-def test_odd_texts_are_sent_all_the_same(server: Server) -> None:
+def test_empty_and_invalid_texts_are_still_sent(server: Server) -> None:
     assert (2, 8) == opened(server).embed(["", "\ud800"]).shape
 
 
@@ -127,7 +127,7 @@ REFUSALS = {
 
 
 @pytest.mark.parametrize("status", REFUSALS)
-def test_a_refusal_says_its_status_and_what_to_do_but_never_the_key(server: Server, status: int) -> None:
+def test_http_error_has_status_and_hint_but_not_the_key(server: Server, status: int) -> None:
     server.reply = lambda body: (status, f"the key {KEY} is wrong".encode())
 
     with pytest.raises(Unavailable, match=str(status)) as caught:
@@ -150,7 +150,7 @@ def test_a_redirect_is_not_followed(server: Server, status: int) -> None:
 
 
 @pytest.mark.parametrize(("indexes", "order"), [([2, None, 1], [1, 2, 0]), ([None] * 3, [0, 1, 2]), ([None], [0])])
-def test_an_index_may_be_left_out_where_it_is_0_or_everywhere(
+def test_index_may_be_omitted_if_zero_or_for_all_items(
     server: Server, indexes: list[int | None], order: list[int]
 ) -> None:
     data = [{"embedding": [at] * 8} | ({"index": index} if index else {}) for at, index in enumerate(indexes)]
@@ -190,7 +190,7 @@ def test_no_request_is_sent_during_a_long_pause(server: Server, value: str, seco
 @pytest.mark.parametrize(
     ("value", "requests"), [("soon", 1), ("-5", 1), ("nan", 1), ("é", 1), ("0", http.ATTEMPTS_MAX)]
 )
-def test_a_pause_that_is_none_leads_to_no_flood(server: Server, value: str, requests: int) -> None:
+def test_invalid_or_zero_pause_causes_no_request_flood(server: Server, value: str, requests: int) -> None:
     server.extra = {"Retry-After": value}
     server.reply = lambda body: (429, b"")
 
@@ -200,7 +200,7 @@ def test_a_pause_that_is_none_leads_to_no_flood(server: Server, value: str, requ
     assert requests == len(server.asked)
 
 
-def test_embedding_a_memory_goes_on_after_a_pause(server: Server, opening: Callable[..., Memory]) -> None:
+def test_embedding_resumes_after_a_pause(server: Server, opening: Callable[..., Memory]) -> None:
     server.extra = {"Retry-After": str(http.SHORT_WAIT_SECONDS + 0.5)}
     server.reply = lambda body: (429, b"") if len(server.asked) == 3 else vectors(body)
     memory = opening(embedder=opened(server, 60_000))
@@ -211,7 +211,7 @@ def test_embedding_a_memory_goes_on_after_a_pause(server: Server, opening: Calla
     assert (70, 0) == (embedded.vectors, embedded.pending)
 
 
-def test_during_a_very_long_pause_embed_gives_up_and_search_goes_by_words(
+def test_long_pause_aborts_embed_and_search_falls_back_to_full_text(
     server: Server, opening: Callable[..., Memory]
 ) -> None:
     server.extra = {"Retry-After": "900"}
@@ -268,7 +268,7 @@ def test_an_endless_answer_is_cut_off(server: Server) -> None:
         opened(server, 60_000).embed(["a"])
 
 
-def test_a_server_that_says_nothing_is_left_at_the_deadline(server: Server) -> None:
+def test_silent_server_times_out(server: Server) -> None:
     waited: list[bool] = []
     server.reply = lambda body: (waited.append(server.released.wait(60)), b"")[1]
 
@@ -278,7 +278,7 @@ def test_a_server_that_says_nothing_is_left_at_the_deadline(server: Server) -> N
     assert [] == waited
 
 
-def test_a_server_that_drips_is_left_at_the_deadline_too(server: Server) -> None:
+def test_slow_response_times_out(server: Server) -> None:
     def drops() -> Iterator[bytes]:
         while not server.released.wait(0.02):
             yield b" "
@@ -289,7 +289,7 @@ def test_a_server_that_drips_is_left_at_the_deadline_too(server: Server) -> None
         opened(server, 300).embed(["a"])
 
 
-def test_a_server_that_is_not_there_is_said_so(server: Server) -> None:
+def test_unreachable_server_is_reported(server: Server) -> None:
     server.close()
 
     with pytest.raises(Unavailable, match=r"127\.0\.0\.1:\d+ cannot be reached") as caught:
@@ -298,7 +298,7 @@ def test_a_server_that_is_not_there_is_said_so(server: Server) -> None:
     assert KEY not in str(caught.value)
 
 
-def test_several_threads_may_ask_at_once(server: Server) -> None:
+def test_concurrent_threads_can_embed(server: Server) -> None:
     embedder, found = opened(server), []
     threads = [threading.Thread(target=lambda n=n: found.append(embedder.embed(["x" * n])[0, 0])) for n in range(8)]
 
@@ -320,7 +320,7 @@ def test_only_urls_of_http_without_a_password_are_taken(url: str) -> None:
     assert url not in str(caught.value)
 
 
-def test_a_key_that_would_break_the_header_is_refused_without_showing_it(server: Server) -> None:
+def test_key_invalid_in_a_header_is_refused_and_hidden(server: Server) -> None:
     with pytest.raises(Invalid) as caught:
         EndpointEmbedder(server.url, "m", "abc\r\nHost: other")
 

@@ -1,4 +1,4 @@
-"""The local model: near meanings are near, and a file that was touched is not loaded."""
+"""The local model: similar texts get close vectors, and modified files are not loaded."""
 
 import os
 import shutil
@@ -39,7 +39,7 @@ def local() -> Embedder:
 
 
 @needs_model
-def test_cosines_are_those_of_the_model_in_full_precision(local: Embedder) -> None:
+def test_cosines_match_the_full_precision_model(local: Embedder) -> None:
     found = embed_texts(local, TEXTS)
 
     cosines = (found @ found.T)[np.triu_indices(len(TEXTS), 1)]
@@ -47,7 +47,7 @@ def test_cosines_are_those_of_the_model_in_full_precision(local: Embedder) -> No
 
 
 @needs_model
-def test_a_text_has_the_same_vector_alone_and_beside_others(local: Embedder) -> None:
+def test_vector_is_the_same_alone_and_in_a_batch(local: Embedder) -> None:
     together = local.embed([*TEXTS, "word " * 500])
 
     assert (together[1] == local.embed(TEXTS[1:2])[0]).all()
@@ -64,7 +64,7 @@ def test_odd_texts_have_a_vector_too(local: Embedder, text: str) -> None:
 
 
 @needs_model
-def test_a_loaded_model_says_which_texts_it_can_read() -> None:
+def test_loaded_model_reports_which_texts_it_can_read() -> None:
     handle = EmbedderHandle(settings.load(flags={"embedder_folder": MODELS}))
     readable = [*TEXTS, "is it up", "kubernetes rollout", "how do I run pytest"]
     unreadable = ["xyzzy plugh", "asdfghjkl", "Кошка спит", "发票每月三号寄出", "ปุ่มสีอะไร", "?!", ""]
@@ -77,12 +77,12 @@ def test_a_loaded_model_says_which_texts_it_can_read() -> None:
 
 
 @needs_model
-def test_no_texts_have_no_vectors(local: Embedder) -> None:
+def test_empty_input_gives_no_vectors(local: Embedder) -> None:
     assert (0, model_files.DIMENSION) == local.embed([]).shape
 
 
 @needs_model
-def test_threads_get_the_same_vectors_as_one_alone(local: Embedder) -> None:
+def test_vectors_are_the_same_across_threads(local: Embedder) -> None:
     expected = local.embed(TEXTS)
     found: list[bool] = []
 
@@ -101,7 +101,7 @@ def test_threads_get_the_same_vectors_as_one_alone(local: Embedder) -> None:
 @needs_model
 @pytest.mark.parametrize("name", [file.name for file in model_files.ENGLISH.files])
 @pytest.mark.parametrize("harm", ["cut", "changed", "gone"])
-def test_a_model_that_is_not_whole_is_refused_with_what_to_do(tmp_path: Path, name: str, harm: str) -> None:
+def test_incomplete_model_is_refused_with_a_hint(tmp_path: Path, name: str, harm: str) -> None:
     shutil.copytree(FOLDER, tmp_path / "model")
     file = tmp_path / "model" / name
     if harm == "gone":
@@ -122,7 +122,7 @@ def test_a_model_that_is_not_whole_is_refused_with_what_to_do(tmp_path: Path, na
 
 
 @pytest.mark.parametrize("model", model_files.MODELS.values(), ids=model_files.MODELS)
-def test_a_graph_is_the_pinned_one_and_names_every_tensor_of_its_weights(model: model_files.LocalModel) -> None:
+def test_graph_matches_its_pin_and_references_every_tensor(model: model_files.LocalModel) -> None:
     model_files.check_file(model_files.graph_file(model), model.graph)
     graph = model_files.graph_file(model).read_bytes()
 
@@ -150,7 +150,7 @@ def test_loading_the_model_leaves_no_file_and_opens_no_connection(tmp_path: Path
 
 
 @needs_model
-def test_a_search_finds_nothing_where_nothing_is_alike(local: Embedder, opening: Callable[..., Memory]) -> None:
+def test_unrelated_query_finds_nothing(local: Embedder, opening: Callable[..., Memory]) -> None:
     memory = opening(embedder=local)
     for text in TEXTS:
         memory.store(text)

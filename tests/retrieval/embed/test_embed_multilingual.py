@@ -1,4 +1,4 @@
-"""The multilingual model: it gives what the published one gives, and a memory can switch to it."""
+"""The multilingual model matches the published one, and a database can switch to it."""
 
 import random
 from pathlib import Path
@@ -25,7 +25,7 @@ COSINES = [0.5341, 0.7181, 0.1118, 0.4854, 0.0910, 0.1102]
 
 
 @needs_multilingual
-def test_cosines_are_those_of_the_model_in_full_precision_and_odd_texts_have_a_vector() -> None:
+def test_cosines_match_full_precision_and_odd_texts_are_embedded() -> None:
     embedder = local.LocalEmbedder(MULTILINGUAL_FOLDER, MULTILINGUAL)
 
     found = embed_texts(embedder, [*TEXTS, "", "\0\ud800 <s>", "明" * 100_000])
@@ -51,7 +51,7 @@ def test_tokens_are_those_of_the_published_tokenizer() -> None:
 
 @needs_model
 @needs_multilingual
-def test_a_memory_switches_by_doing_what_the_pull_says(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_database_switches_models_by_following_the_pull_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CORTEX_HOME", str(tmp_path))
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
     monkeypatch.chdir(tmp_path)

@@ -1,4 +1,4 @@
-"""Converting the published weights: the same bytes everywhere, and nothing believed of a file."""
+"""Converting the published weights is deterministic and validates its input."""
 
 import hashlib
 import json
@@ -84,7 +84,7 @@ def test_converting_twice_gives_the_same_bytes_and_their_hash(source: Path, tmp_
     assert model_files.ENGLISH.weights.bytes == (tmp_path / "one").stat().st_size
 
 
-def test_what_is_converted_is_near_what_it_was(source: Path, tmp_path: Path) -> None:
+def test_quantized_weights_are_close_to_the_originals(source: Path, tmp_path: Path) -> None:
     quantize.convert(source, tmp_path / "weights")
 
     found = tensors(tmp_path / "weights")
@@ -106,7 +106,7 @@ def test_what_is_converted_is_near_what_it_was(source: Path, tmp_path: Path) -> 
     assert (found["3.up.bias"] == original(source, "encoder.layer.3.intermediate.dense.bias")).all()
 
 
-def test_codes_of_matrices_leave_room_for_sums_of_two_products_in_16_bits(source: Path, tmp_path: Path) -> None:
+def test_sums_of_two_quantized_products_fit_in_16_bits(source: Path, tmp_path: Path) -> None:
     quantize.convert(source, tmp_path / "weights")
 
     codes = [found for name, found in tensors(tmp_path / "weights").items() if name[0].isdigit() and "codes" in name]
@@ -136,7 +136,7 @@ ENTRIES = {
 
 
 @pytest.mark.parametrize("content", HOSTILE.values(), ids=HOSTILE.keys())
-def test_what_is_no_safetensors_file_is_refused(tmp_path: Path, content: bytes) -> None:
+def test_invalid_safetensors_file_is_refused(tmp_path: Path, content: bytes) -> None:
     (tmp_path / "model.safetensors").write_bytes(content)
 
     with pytest.raises(Corrupt, match="not those of all-MiniLM-L6-v2"):
@@ -144,7 +144,7 @@ def test_what_is_no_safetensors_file_is_refused(tmp_path: Path, content: bytes) 
 
 
 @pytest.mark.parametrize("entry", ENTRIES.values(), ids=ENTRIES.keys())
-def test_a_tensor_that_is_not_as_it_should_be_is_refused(tmp_path: Path, entry: Any) -> None:
+def test_unexpected_tensor_is_refused(tmp_path: Path, entry: Any) -> None:
     file = safetensors(tmp_path / "model.safetensors", json.dumps(header(**{WORD: entry})).encode(), bytes(1 << 20))
 
     with pytest.raises(Corrupt, match=WORD):

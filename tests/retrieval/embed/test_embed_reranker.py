@@ -1,4 +1,4 @@
-"""The reranker scores as the published model does, whatever it is given."""
+"""The reranker matches the published model and handles any input."""
 
 import shutil
 from concurrent.futures import ThreadPoolExecutor
@@ -33,13 +33,13 @@ def reranker() -> Reranker:
 
 
 @needs_reranker
-def test_logits_are_those_of_the_model_in_full_precision(reranker: Reranker) -> None:
+def test_logits_match_the_full_precision_model(reranker: Reranker) -> None:
     assert LOGITS == pytest.approx(reranker.score(QUESTION, TEXTS), abs=0.4)
     assert [] == reranker.score(QUESTION, [])
 
 
 @needs_reranker
-def test_a_score_is_the_same_alone_beside_others_and_in_threads(reranker: Reranker) -> None:
+def test_score_is_the_same_alone_batched_and_in_threads(reranker: Reranker) -> None:
     with ThreadPoolExecutor(4) as pool:
         alone = list(pool.map(lambda text: reranker.score(QUESTION, [text])[0], TEXTS * 4))
 
@@ -78,6 +78,6 @@ def test_an_altered_reranker_is_refused(tmp_path: Path) -> None:
         open_in(tmp_path)
 
 
-def test_on_a_small_device_the_reranker_has_to_fit_beside_the_embedder() -> None:
+def test_reranker_and_embedder_must_fit_the_memory_limit_together() -> None:
     with pytest.raises(Unavailable, match="needs 250 MB, and max_memory_mb is 249"):
         open_in(MODELS, edge_mode="on", max_memory_mb="249")

@@ -1,4 +1,4 @@
-"""Boosts: what is recent and vouched for is lifted, by a stated formula."""
+"""Score boosts for recent and vouched facts follow the documented formula."""
 
 import pytest
 from hypothesis import given
@@ -31,12 +31,12 @@ def test_the_formula_is_as_stated(given_: dict[str, float | None], expected: flo
 
 
 @given(SCORES, AGES, AGES)
-def test_of_two_that_fit_alike_the_younger_is_not_behind(score: float, one: float, other: float) -> None:
+def test_newer_fact_never_scores_lower(score: float, one: float, other: float) -> None:
     younger, older = sorted((one, other))
 
     assert apply_boosts(score, age_days=younger) >= apply_boosts(score, age_days=older)
 
 
 @given(SCORES, AGES)
-def test_recency_alone_lifts_by_a_fifth_at_most(score: float, age: float) -> None:
+def test_recency_boost_is_at_most_20_percent(score: float, age: float) -> None:
     assert score <= apply_boosts(score, age_days=age) <= score * 1.2 * (1 + 1e-12)

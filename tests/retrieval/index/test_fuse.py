@@ -1,4 +1,4 @@
-"""Laws of the fusion of ranked lists."""
+"""Properties of rank fusion."""
 
 from collections.abc import Mapping
 
@@ -16,7 +16,7 @@ lists = st.dictionaries(st.sampled_from(NAMES), ranked, min_size=1)
 several = st.dictionaries(st.sampled_from(NAMES), ranked, min_size=2)
 
 
-def test_a_score_is_the_sum_over_the_lists_of_one_by_five_plus_rank_where_first_in_all_is_one() -> None:
+def test_score_is_the_normalized_sum_of_reciprocal_ranks() -> None:
     given_: Mapping[ListName, Ranked] = {
         "text": [(7, 3.5), (8, 2.0), (9, 1.0)],
         "vector": [(8, 0.9), (7, 0.8), (6, 0.1)],
@@ -32,7 +32,7 @@ def test_a_score_is_the_sum_over_the_lists_of_one_by_five_plus_rank_where_first_
     } == positions_in(given_, [7, 6])
 
 
-def test_scores_are_stretched_over_their_list_and_added_by_the_weights_of_the_lists() -> None:
+def test_scores_are_normalized_per_list_and_weighted() -> None:
     words = [(row_id, float(11 - row_id)) for row_id in range(1, 12)]  # from 10 to 0
     meaning = [(row_id, row_id / 20) for row_id in range(11, 0, -1)]  # from .55 to .05
 
@@ -42,18 +42,18 @@ def test_scores_are_stretched_over_their_list_and_added_by_the_weights_of_the_li
     assert 0.35 * 0.9 + 0.65 * 0.1 == pytest.approx(scores[2])
 
 
-def test_the_last_of_a_short_list_of_vectors_is_worth_something() -> None:
+def test_last_hit_of_a_short_vector_list_scores_above_zero() -> None:
     first, second = fuse({"text": [(1, 9.0), (2, 1.0)], "vector": [(1, 0.9), (2, 0.8)]})
 
     assert (1.0, pytest.approx(0.65 * 0.8 + 0.35 * 1 / 9)) == (first.score, second.score)
 
 
-def test_what_only_one_of_two_lists_found_first_counts_by_the_weight_of_that_list() -> None:
+def test_top_hit_of_only_one_list_gets_that_lists_weight() -> None:
     assert [0.5] == [one.score for one in fuse({"text": [(1, 9.0)], "vector": []}, "rrf")]
     assert [0.35] == [one.score for one in fuse({"text": [(1, 9.0)], "vector": []})]
 
 
-def test_nothing_comes_of_no_list_and_of_empty_ones() -> None:
+def test_empty_lists_give_no_results() -> None:
     assert [] == fuse({})
     assert [] == fuse({"text": []})
     assert [] == fuse({"text": [], "vector": []})
@@ -66,7 +66,7 @@ def test_a_list_alone_keeps_its_order_and_scores() -> None:
 
 
 @given(several)
-def test_scores_lie_above_zero_and_at_most_at_one_and_the_best_come_first(given_: Mapping[ListName, Ranked]) -> None:
+def test_scores_are_in_the_unit_interval_and_sorted(given_: Mapping[ListName, Ranked]) -> None:
     fused = fuse(given_)
 
     assert all(0 <= one.score <= 1 for one in fused)
@@ -74,7 +74,7 @@ def test_scores_lie_above_zero_and_at_most_at_one_and_the_best_come_first(given_
 
 
 @given(lists)
-def test_every_result_of_every_list_comes_once_with_its_places(given_: Mapping[ListName, Ranked]) -> None:
+def test_each_result_appears_once_with_its_positions(given_: Mapping[ListName, Ranked]) -> None:
     fused = fuse(given_)
 
     assert len(fused) == len({one.id for one in fused})
@@ -86,7 +86,7 @@ def test_every_result_of_every_list_comes_once_with_its_places(given_: Mapping[L
 
 
 @given(several)
-def test_the_order_of_the_lists_does_not_count(given_: Mapping[ListName, Ranked]) -> None:
+def test_list_order_does_not_matter(given_: Mapping[ListName, Ranked]) -> None:
     backward = fuse(dict(reversed(given_.items())))
 
     forward = fuse(given_)
@@ -96,7 +96,7 @@ def test_the_order_of_the_lists_does_not_count(given_: Mapping[ListName, Ranked]
 
 
 @given(st.permutations(range(14)))
-def test_the_same_ranks_in_other_lists_are_a_tie_and_the_lower_id_comes_first(places: list[int]) -> None:
+def test_ties_are_broken_by_lower_id(places: list[int]) -> None:
     def holding(one: int, other: int) -> Ranked:
         found = [100 + place for place in range(14)]
         found[places[one]], found[places[other]] = 2, 1
@@ -110,7 +110,7 @@ def test_the_same_ranks_in_other_lists_are_a_tie_and_the_lower_id_comes_first(pl
 
 
 @given(st.lists(st.sampled_from(NAMES), min_size=2, unique=True), ids.filter(bool))
-def test_what_is_first_in_all_lists_has_the_score_one(names: list[ListName], found: list[int]) -> None:
+def test_top_hit_of_all_lists_scores_one(names: list[ListName], found: list[int]) -> None:
     fused = fuse({name: [(row_id, 0.5) for row_id in found] for name in names}, "rrf")
 
     assert pytest.approx(1.0) == fused[0].score
@@ -126,7 +126,7 @@ def test_a_better_rank_never_lowers_a_score(given_: dict[ListName, Ranked], row_
     assert before.get(row_id, 0) <= {one.id: one.score for one in fuse(raised)}.get(row_id, 0) + 1e-12
 
 
-def test_words_come_first_for_turns_too_where_the_model_cannot_read_the_question() -> None:
+def test_full_text_leads_for_turns_if_the_model_cannot_read_the_query() -> None:
     lists = {"text": [(1, 5.0)], "text-window": [(1, 5.0)], "vector": [(2, 0.9)], "vector-window": [(2, 0.9)]}
     shares = {1: 0.5, 2: 0.5}
 

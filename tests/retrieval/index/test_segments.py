@@ -1,4 +1,4 @@
-"""Segments of packed sign bits: a process starts from them with the answers that the rows give, whole or not."""
+"""Segments of packed sign bits give the same results as the rows, even if they are damaged."""
 
 import itertools
 from collections.abc import Callable
@@ -108,14 +108,12 @@ def read_rows(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
     return read
 
 
-def test_vectors_are_packed_once_there_are_enough_and_each_once(memory: Memory) -> None:
+def test_vectors_are_packed_once_after_a_threshold(memory: Memory) -> None:
     assert len(segments(memory)) >= 5
     assert are_whole(memory)
 
 
-def test_a_new_process_starts_from_segments_with_the_answers_that_the_rows_give(
-    memory: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_new_process_gets_the_same_results_from_segments(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     right = answers(memory)
     last = segments(memory)[-1][1]
     read = read_rows(monkeypatch)
@@ -162,7 +160,7 @@ DAMAGED = list(itertools.product([(0,), (2,), (-1,), (0, 2), (1, 2, 3)], DAMAGES
 
 
 @pytest.mark.parametrize(("places", "damage"), mark_cases(DAMAGED, lambda *case: case in DAMAGED[::5]))
-def test_segments_that_are_not_whole_change_no_answer_and_are_packed_anew(
+def test_damaged_segments_change_no_result_and_are_repacked(
     memory: Memory, places: tuple[int, ...], damage: str
 ) -> None:
     right, packed = answers(memory), segments(memory)
@@ -182,7 +180,7 @@ def test_segments_that_are_not_whole_change_no_answer_and_are_packed_anew(
     assert are_whole(other)
 
 
-def test_a_segment_that_is_not_whole_is_packed_anew_by_a_process_that_did_not_search(memory: Memory) -> None:
+def test_damaged_segment_is_repacked_without_a_search(memory: Memory) -> None:
     connection = memory.sql()
     connection.execute("UPDATE vector_segment SET packed = substr(packed, 1, 40) WHERE first_id > 1")
     connection.close()
@@ -194,7 +192,7 @@ def test_a_segment_that_is_not_whole_is_packed_anew_by_a_process_that_did_not_se
         assert are_whole(other)
 
 
-def test_a_segment_that_is_not_whole_is_told(memory: Memory) -> None:
+def test_damaged_segment_is_reported(memory: Memory) -> None:
     connection = memory.sql()
     connection.execute("UPDATE vector_segment SET packed = x'00' WHERE first_id = 1")
     connection.close()
@@ -207,7 +205,7 @@ def test_a_segment_that_is_not_whole_is_told(memory: Memory) -> None:
     assert [False] == [check.ok for check in told]
 
 
-def test_forgetting_something_of_a_segment_that_is_not_whole_changes_no_other_answer(memory: Memory) -> None:
+def test_forgetting_from_a_damaged_segment_changes_no_other_result(memory: Memory) -> None:
     gone = memory.store("a zeppelin").id
     memory.call(StoreFacts(facts=[NewFact(content=f"a lake {n}") for n in range(2 * SIZE)]))
     embed(memory)
@@ -228,7 +226,7 @@ def test_forgetting_something_of_a_segment_that_is_not_whole_changes_no_other_an
         assert [] == [content for content in contents(meant(last, "zeppelin", top_k=3)) if "zeppelin" in content]
 
 
-def test_indexes_made_anew_give_the_same_answers(memory: Memory) -> None:
+def test_rebuilt_indexes_give_the_same_results(memory: Memory) -> None:
     right = answers(memory)
 
     assert 0 == memory.call(Reindex()).pending
@@ -241,7 +239,7 @@ def test_indexes_made_anew_give_the_same_answers(memory: Memory) -> None:
     assert are_whole(other)
 
 
-def test_vectors_made_anew_give_the_same_answers(memory: Memory) -> None:
+def test_rebuilt_vectors_give_the_same_results(memory: Memory) -> None:
     right = [[hit[0] for hit in found] if isinstance(found[0], tuple) else found for found in answers(memory)]
     highest = rows(memory, "SELECT max(id) FROM vector")[0][0]
 
@@ -251,7 +249,7 @@ def test_vectors_made_anew_give_the_same_answers(memory: Memory) -> None:
     assert highest < rows(memory, "SELECT min(id) FROM vector")[0][0], "a number is never given twice"
 
 
-def test_nothing_is_committed_where_nothing_is_left_to_pack(memory: Memory) -> None:
+def test_no_commit_if_nothing_is_left_to_pack(memory: Memory) -> None:
     embed(memory, anew=True)
     memory.call(StoreFacts(facts=[NewFact(content=f"a lake {n}") for n in range(5)]))
     embed(memory)
@@ -264,9 +262,7 @@ def test_nothing_is_committed_where_nothing_is_left_to_pack(memory: Memory) -> N
     assert [(seq[0][0] + 2,)] == rows(memory, "SELECT change_seq FROM file_state")
 
 
-def test_an_index_that_lags_far_behind_what_was_cleared_away_begins_anew(
-    memory: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_index_far_behind_the_cleanup_is_reloaded(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     other = memory.reopen()
     answers(other)
     monkeypatch.setattr(vector_segments, "VECTOR_CHANGES_MAX", 2)

@@ -1,4 +1,4 @@
-"""The graph of vectors beside the file: it answers as without it, and is only ever used as it was made here."""
+"""The sidecar vector graph does not change results, and is used only if it is unmodified."""
 
 import math
 import os
@@ -149,7 +149,7 @@ def published(memory: Memory, build: hnsw.GraphBuild) -> bool:
     return memory._runner.run(memory.app.context.database.write(build.publish))
 
 
-def test_searches_with_a_graph_find_what_they_find_without_one(
+def test_results_are_the_same_with_and_without_a_graph(
     opening: Opening, memory: Memory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for bound in ("CANDIDATES_MIN", "SHORTLIST_MIN"):
@@ -164,9 +164,7 @@ def test_searches_with_a_graph_find_what_they_find_without_one(
     assert answers(without) == answers(memory)
 
 
-def test_most_of_the_nearest_are_found_where_a_graph_names_few(
-    opening: Opening, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_recall_stays_high_with_few_graph_candidates(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
     memory = opening(embedder=WordEmbedder(384), vectors_sidecar_from=FROM)
     monkeypatch.setattr(vector_index, "SIDECAR_CANDIDATES_MIN", 100)
     monkeypatch.setattr(limits, "LIST_DEPTH", 20)
@@ -185,7 +183,7 @@ def test_most_of_the_nearest_are_found_where_a_graph_names_few(
     assert right >= 0.9 * 400
 
 
-def test_below_the_size_and_with_zero_there_is_none(opening: Opening, memory: Memory) -> None:
+def test_no_graph_below_the_threshold_or_when_disabled(opening: Opening, memory: Memory) -> None:
     fill(memory, FROM - 1)
     embed(memory)
     assert ([], f"none is needed below {FROM} vectors") == (beside(memory), check(memory).found)
@@ -227,7 +225,7 @@ def test_a_process_that_only_stores_and_searches_imports_no_usearch(tmp_path: Pa
     assert "[]\n" == done.stdout
 
 
-def test_a_process_that_made_a_graph_can_load_the_local_model_afterwards(tmp_path: Path) -> None:
+def test_local_model_loads_after_building_a_graph(tmp_path: Path) -> None:
     script = (
         "import sys, cortex\n"
         "from cortex.retrieval.embed.stub import WordEmbedder\n"
@@ -246,7 +244,7 @@ def test_a_process_that_made_a_graph_can_load_the_local_model_afterwards(tmp_pat
 
 
 @posix
-def test_the_file_is_its_owners_alone(memory: Memory) -> None:
+def test_graph_file_is_private(memory: Memory) -> None:
     before = os.umask(0)
     try:
         fill(memory, FROM)
@@ -257,7 +255,7 @@ def test_the_file_is_its_owners_alone(memory: Memory) -> None:
     assert ([graph(memory).name], 0o600) == (beside(memory), graph(memory).stat().st_mode & 0o777)
 
 
-def test_what_is_newer_is_found_at_once_and_taken_in_when_it_is_a_quarter(memory: Memory) -> None:
+def test_new_vectors_are_found_at_once_and_added_at_a_quarter_growth(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
     fill(memory, 90, start=300)
@@ -271,7 +269,7 @@ def test_what_is_newer_is_found_at_once_and_taken_in_when_it_is_a_quarter(memory
     assert (411, "a purple submarine") == (covered(memory), contents(meant(memory, "purple submarine"))[0])
 
 
-def test_what_is_retracted_is_found_no_more_though_the_graph_names_it(memory: Memory) -> None:
+def test_retracted_fact_still_in_the_graph_is_not_found(memory: Memory) -> None:
     ids = fill(memory, 300)
     embed(memory)
     nearest = meant(memory, "red red red number0").hits[0].fact.id
@@ -283,7 +281,7 @@ def test_what_is_retracted_is_found_no_more_though_the_graph_names_it(memory: Me
     assert nearest not in {hit.fact.id for hit in meant(memory, "red red red number0").hits}
 
 
-def test_a_filter_that_lets_little_through_finds_all_that_there_is(memory: Memory) -> None:
+def test_selective_filter_finds_all_matches(memory: Memory) -> None:
     fill(memory, 400)
     fill(memory, 30, start=400, project="home")
     fill(memory, 250, start=430, project="far")
@@ -309,7 +307,7 @@ def test_windows_over_dialogues_have_a_graph_of_their_own(memory: Memory) -> Non
     assert "turn41" in hits[0].fact.content
 
 
-def test_forgetting_takes_the_file_away_in_every_process_until_it_is_made_anew(memory: Memory) -> None:
+def test_forgetting_removes_the_graph_in_every_process_until_rebuilt(memory: Memory) -> None:
     fill(memory, 300)
     secret = memory.store("a purple submarine").id
     embed(memory)
@@ -340,7 +338,7 @@ def signs_of(memory: Memory, fact_id: str) -> bytes:
     return int(bits, 2).to_bytes(len(codes) // 8, "big")
 
 
-def test_a_graph_that_was_being_made_when_a_fact_was_forgotten_never_becomes_the_file(memory: Memory) -> None:
+def test_graph_being_built_during_a_forget_is_discarded(memory: Memory) -> None:
     ids = fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
@@ -356,7 +354,7 @@ def test_a_graph_that_was_being_made_when_a_fact_was_forgotten_never_becomes_the
     assert [] == beside(memory)
 
 
-def test_a_forgotten_fact_stops_a_graph_that_was_saved_before_and_comes_after(memory: Memory) -> None:
+def test_graph_saved_before_a_forget_is_not_published_after_it(memory: Memory) -> None:
     ids = fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
@@ -373,7 +371,7 @@ def test_a_forgotten_fact_stops_a_graph_that_was_saved_before_and_comes_after(me
     assert 299 == covered(memory)
 
 
-def test_of_two_that_make_a_graph_one_goes_on_and_a_dead_one_is_relieved(memory: Memory) -> None:
+def test_one_process_builds_the_graph_and_a_dead_builder_is_replaced(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
@@ -390,7 +388,7 @@ def test_of_two_that_make_a_graph_one_goes_on_and_a_dead_one_is_relieved(memory:
     assert [graph(memory).name] == beside(memory)
 
 
-def test_making_one_can_be_stopped_and_leaves_nothing(memory: Memory) -> None:
+def test_cancelled_build_leaves_no_files(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
     memory.call(Reindex())
@@ -434,7 +432,7 @@ def linked(path: Path) -> None:
 
 
 @pytest.mark.parametrize("harm", [cut, altered, copied, emptied, taken, linked], ids=lambda harm: harm.__name__)
-def test_a_file_that_is_not_what_was_made_is_told_never_opened_and_made_anew(
+def test_modified_graph_is_reported_never_opened_and_rebuilt(
     opening: Opening, memory: Memory, harm: Callable[[Path], None]
 ) -> None:
     fill(memory, 300)
@@ -454,7 +452,7 @@ def test_a_file_that_is_not_what_was_made_is_told_never_opened_and_made_anew(
     assert (300, right, True) == (covered(again), answers(again), check(again).ok)
 
 
-def test_bytes_that_changed_below_the_file_system_are_noticed(memory: Memory) -> None:
+def test_silent_corruption_is_detected(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
     known = used(memory)
@@ -465,7 +463,7 @@ def test_bytes_that_changed_below_the_file_system_are_noticed(memory: Memory) ->
         hnsw.open_graph(graph(memory), wrong, 64)
 
 
-def test_reindexing_takes_it_away_and_a_process_that_stays_makes_it_anew(memory: Memory) -> None:
+def test_reindex_removes_the_graph_and_a_running_process_rebuilds_it(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
 
@@ -476,7 +474,7 @@ def test_reindexing_takes_it_away_and_a_process_that_stays_makes_it_anew(memory:
     assert 300 == covered(memory)
 
 
-def test_vectors_made_anew_void_it(memory: Memory) -> None:
+def test_rebuilt_vectors_invalidate_the_graph(memory: Memory) -> None:
     fill(memory, 300)
     embed(memory)
     before = used(memory)
@@ -489,7 +487,7 @@ def test_vectors_made_anew_void_it(memory: Memory) -> None:
     assert (300, True) == (covered(memory), now.entry.last_id > before.entry.last_id)
 
 
-def test_a_backup_has_no_graph_and_restoring_takes_it_away(memory: Memory, tmp_path: Path) -> None:
+def test_backup_has_no_graph_and_restore_removes_it(memory: Memory, tmp_path: Path) -> None:
     fill(memory, 300)
     embed(memory)
     target = tmp_path / "backup" / "copy.db"
@@ -506,7 +504,7 @@ def test_a_backup_has_no_graph_and_restoring_takes_it_away(memory: Memory, tmp_p
     assert 300 == covered(memory)
 
 
-def test_the_background_makes_it_after_embedding(opening: Opening) -> None:
+def test_graph_is_built_in_the_background_after_embedding(opening: Opening) -> None:
     memory = opening(embedder=WordEmbedder(64), vectors_sidecar_from=FROM)
     fill(memory, 300)
     embed(memory)
@@ -547,7 +545,7 @@ memory.close()
 
 
 @posix
-def test_in_a_folder_that_is_read_only_it_is_not_used_and_that_is_no_error(shared_folder: Path) -> None:
+def test_graph_is_skipped_without_error_in_a_read_only_folder(shared_folder: Path) -> None:
     with Memory(
         shared_folder / "m.db", shared_folder, Clock(), embedder=WordEmbedder(64), vectors_sidecar_from=200
     ) as m:

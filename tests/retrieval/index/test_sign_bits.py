@@ -1,4 +1,4 @@
-"""The closest by sign bits are exactly those that plain counting gives."""
+"""The nearest vectors by sign bits equal those of a naive bit count."""
 
 import numpy as np
 import pytest
@@ -9,7 +9,7 @@ from cortex.retrieval.index.sign_bits import SignBits
 @pytest.mark.parametrize("words", [1, 4, 6])
 @pytest.mark.parametrize("misleading", [False, True])
 @pytest.mark.parametrize("step", [None, 2, 5])
-def test_the_closest_are_those_of_plain_counting(words, misleading, step):
+def test_nearest_vectors_match_a_naive_bit_count(words, misleading, step):
     count, most = 40_000, 200
     signs = np.random.default_rng(words).integers(0, 2**64, (count, words), dtype=np.uint64)
     query = signs[7].copy()

@@ -35,7 +35,7 @@ def test_an_identifier_finds_those_that_start_with_it(memory):
     assert [] == find_marked(memory, "user")
 
 
-def test_a_new_spelling_ends_a_cached_result(memory):
+def test_new_spelling_invalidates_a_cached_result(memory):
     memory.store("The strasse is closed")
     request = SearchFacts(query="strasse", mode="text")
     memory.call(request)

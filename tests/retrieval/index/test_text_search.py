@@ -1,4 +1,4 @@
-"""Search: plain words in any script, nothing is an operator, and every filter is inside the query."""
+"""Full-text search: plain words in any script, no operators, and filters applied inside the query."""
 
 import random
 from typing import Any
@@ -37,7 +37,7 @@ def fill(memory: Memory, contents: list[str], **fields: Any) -> None:
 # Words
 
 
-def test_one_word_of_many_is_enough_and_more_are_better(memory: Memory) -> None:
+def test_any_term_matches_and_more_terms_rank_higher(memory: Memory) -> None:
     fill(memory, ["invoices go out on the 3rd", "the boiler is checked in May", "rockets and invoices"])
 
     assert ["rockets and invoices", "invoices go out on the 3rd"] == found(memory, "rockets invoices unheard")
@@ -49,7 +49,7 @@ def test_words_are_found_in_their_other_forms(memory: Memory) -> None:
     assert found(memory, "test run slow")
 
 
-def test_stop_words_are_left_out_and_said_so(memory: Memory) -> None:
+def test_stop_words_are_ignored_and_reported(memory: Memory) -> None:
     fill(memory, ["when and where and what", "the invoice"])
 
     answer = memory.call(SearchFacts(query="what is the invoice"))
@@ -186,7 +186,7 @@ def test_composed_and_decomposed_text_is_the_same(memory: Memory, stored: str, a
 # Limits
 
 
-def test_a_query_of_a_mebibyte_is_searched_and_one_byte_more_is_too_large(memory: Memory) -> None:
+def test_query_is_limited_to_one_mebibyte(memory: Memory) -> None:
     memory.store("needle in the haystack")
     most = "needle " + "x" * (limits.QUERY_BYTES_MAX - 7)
 
@@ -198,7 +198,7 @@ def test_a_query_of_a_mebibyte_is_searched_and_one_byte_more_is_too_large(memory
         hits(memory, "é" * (limits.QUERY_BYTES_MAX // 2) + "x")
 
 
-def test_only_so_many_words_are_searched(memory: Memory) -> None:
+def test_number_of_query_terms_is_limited(memory: Memory) -> None:
     answer = memory.call(SearchFacts(query=" ".join(f"word{number}" for number in range(5_000))))
 
     assert (limits.QUERY_TERMS_MAX, limits.QUERY_TERMS_MAX) == (len(answer.terms), len(answer.ignored))
@@ -221,7 +221,7 @@ def test_top_k_and_context_are_bounded(memory: Memory) -> None:
 @example("İstanbul")
 @example("²½①")
 @example("ﾊﾟ ﷺ \u1e9e")
-def test_any_text_can_be_asked(tmp_path_factory: pytest.TempPathFactory, query: str) -> None:
+def test_any_text_is_a_valid_query(tmp_path_factory: pytest.TempPathFactory, query: str) -> None:
     memory = shared(tmp_path_factory)
 
     try:
@@ -253,7 +253,7 @@ def close_shared() -> Any:
 # Filters
 
 
-def test_many_others_do_not_hide_the_few_in_the_project(memory: Memory) -> None:
+def test_other_projects_do_not_crowd_out_matches(memory: Memory) -> None:
     fill(memory, [f"invoice invoice invoice number {n}" for n in range(10_000)], project="noise")
     fill(memory, [f"a long remark in which the word invoice stands once, {n}" for n in range(5)])
 
@@ -279,7 +279,7 @@ def test_filters_are_inside_the_query(memory: Memory, narrow: dict[str, Any]) ->
     assert wanted == sorted(found(memory, "invoice", top_k=3, **narrow))
 
 
-def test_search_looks_in_the_project_and_in_what_is_true_of_the_user(memory: Memory) -> None:
+def test_search_covers_the_current_and_the_user_project(memory: Memory) -> None:
     memory.store("tea in this project")
     memory.store("tea for the user", project="user")
     memory.store("tea elsewhere", project="elsewhere")
@@ -299,7 +299,7 @@ def test_search_follows_a_renamed_project(memory: Memory) -> None:
     assert ["another invoice"] == found(memory, "invoice", project="billing")
 
 
-def test_search_finds_what_was_believed_then(memory: Memory) -> None:
+def test_search_respects_known_at(memory: Memory) -> None:
     fact = memory.store("the colour is crimson")
     then = memory.clock()
     memory.clock.advance(days=1)
@@ -310,7 +310,7 @@ def test_search_finds_what_was_believed_then(memory: Memory) -> None:
     assert [] == found(memory, "crimson")
 
 
-def test_the_turns_round_a_hit_come_with_it(memory: Memory) -> None:
+def test_hit_includes_neighbouring_turns(memory: Memory) -> None:
     for number in range(1, 8):
         memory.store(f"turn {number}" + (" with the needle" if number == 4 else ""), thread="talk", seq=number)
     memory.store("turn of another thread", thread="other", seq=4)
@@ -325,7 +325,7 @@ def test_the_turns_round_a_hit_come_with_it(memory: Memory) -> None:
 # Answers
 
 
-def test_highlights_are_the_places_of_the_words(memory: Memory) -> None:
+def test_highlights_mark_the_matched_words(memory: Memory) -> None:
     memory.store("Ünïcode 🚀 first: the INVOICE and two invoices, später noch eine Invoice.")
 
     (hit,) = hits(memory, "invoice später")
@@ -333,9 +333,7 @@ def test_highlights_are_the_places_of_the_words(memory: Memory) -> None:
     assert ["INVOICE", "invoices", "später", "Invoice"] == [hit.snippet[a:b] for a, b in hit.highlights]
 
 
-def test_the_part_with_most_of_the_words_is_found_however_often_one_is_repeated(
-    memory: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_snippet_prefers_distinct_terms_over_repeats(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "SNIPPET_TEXT_CHARS_MAX", limits.CONTENT_BYTES_MAX)
     memory.store("needle " * 100_000 + "and thread")
 
@@ -369,7 +367,7 @@ def test_highlights_are_always_inside_the_snippet(
         assert hit.snippet[start:end] in {"zebra", "Zebras"}
 
 
-def test_explain_says_why_and_only_when_asked(memory: Memory) -> None:
+def test_explanations_are_included_only_on_request(memory: Memory) -> None:
     fill(memory, ["one needle", "needle needle needle"])
 
     explained = hits(memory, "needle", explain=True)
@@ -399,7 +397,7 @@ def test_a_score_is_higher_for_a_better_hit(memory: Memory) -> None:
 # The index
 
 
-def test_the_index_after_many_changes_is_the_index_made_anew(memory: Memory) -> None:
+def test_incremental_index_equals_a_rebuild(memory: Memory) -> None:
     dice = random.Random(7)
     words = ["alpha", "beta", "gamma", "delta", "東京", "京都", "запись", "café"]
     live: list[str] = []
@@ -433,7 +431,7 @@ def rename_possible(memory: Memory) -> bool:
     return "a" in names and "b" not in names
 
 
-def test_a_damaged_index_is_found_and_mended(memory: Memory) -> None:
+def test_damaged_index_is_detected_and_repaired(memory: Memory) -> None:
     fill(memory, ["one needle", "two needles"])
     memory.sql().execute("INSERT INTO revision_fts (revision_fts) VALUES ('delete-all')")
 
@@ -443,7 +441,7 @@ def test_a_damaged_index_is_found_and_mended(memory: Memory) -> None:
     assert 2 == len(found(memory, "needle"))
 
 
-def test_an_abbreviation_is_not_taken_for_a_stop_word_of_another_language(memory: Memory) -> None:
+def test_abbreviation_is_not_mistaken_for_a_foreign_stop_word(memory: Memory) -> None:
     queries = ["EU region", "eu-west-1", "standup CET", "cost per ci run", "AI CI", "DEI report", "MIT license bin"]
 
     assert [] == [query for query in queries if memory.call(SearchFacts(query=query)).ignored]

@@ -1,4 +1,4 @@
-"""Questions in scripts without spaces, or with endings on their words, find the facts that have something of them."""
+"""Queries in scripts without spaces, or with attached word endings, find facts by partial matches."""
 
 from typing import Any
 
@@ -63,7 +63,7 @@ def hits(memory: Memory, query: str, **request: Any) -> list[Hit]:
 
 
 @pytest.mark.parametrize("narrow", [False, True], ids=["all projects", "some projects"])
-def test_a_question_in_other_words_finds_the_fact_that_it_asks_for(memory: Memory, *, narrow: bool) -> None:
+def test_reworded_query_finds_its_fact(memory: Memory, *, narrow: bool) -> None:
     fill(memory)
     fill(memory, project="elsewhere")
     # A key for some projects has a ranking by words of its own.
@@ -80,7 +80,7 @@ def test_a_question_in_other_words_finds_the_fact_that_it_asks_for(memory: Memor
     assert [] == missed
 
 
-def test_what_was_found_is_marked_and_shown_from_a_long_text(memory: Memory) -> None:
+def test_match_in_a_long_text_is_shown_and_highlighted(memory: Memory) -> None:
     memory.store("发票每月三号寄出")
     long = memory.store("今天下雨。" * 200 + "门禁密码在前台的抽屉里。" + "明天晴天。" * 200)
     mixed = memory.store("今天下雨。" * 900 + "我们使用PostgreSQL数据库。" + "明天晴天。" * 200)
@@ -94,7 +94,7 @@ def test_what_was_found_is_marked_and_shown_from_a_long_text(memory: Memory) -> 
     assert (mixed.id, ["PostgreSQL"]) == (word.fact.id, [word.snippet[a:b] for a, b in word.highlights])
 
 
-def test_an_answer_is_given_anew_once_a_fact_has_a_part_of_the_question(memory: Memory) -> None:
+def test_new_partial_match_invalidates_a_cached_result(memory: Memory) -> None:
     memory.store("发票每月三号寄出")
     before = hits(memory, "发票什么时候寄")
     memory.store("数据库每天凌晨两点备份")
@@ -106,20 +106,20 @@ def test_an_answer_is_given_anew_once_a_fact_has_a_part_of_the_question(memory: 
     assert [1, 1, 2] == [len(before), len(unmoved), len(after)]
 
 
-def test_a_recall_with_such_a_question_begins_with_the_fact_that_fits(memory: Memory) -> None:
+def test_recall_ranks_the_matching_fact_first(memory: Memory) -> None:
     fill(memory)
 
     assert KOREAN[0] == memory.call(Recall(query="청구서를 언제 보내나요?")).facts[0].content
 
 
-def test_a_whole_page_without_spaces_can_be_asked(memory: Memory) -> None:
+def test_long_query_without_spaces_is_accepted(memory: Memory) -> None:
     memory.store("发票每月三号寄出")
 
     assert 1 == len(hits(memory, "发票什么时候寄" * 10_000))
     assert [] == hits(memory, "é" * (limits.QUERY_BYTES_MAX // 2))
 
 
-def test_grammar_alone_is_searched_where_nothing_else_is_asked(memory: Memory) -> None:
+def test_query_of_only_grammatical_words_is_searched(memory: Memory) -> None:
     memory.store("ひらがなです")
 
     assert 1 == len(hits(memory, "です"))

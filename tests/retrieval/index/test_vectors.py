@@ -1,4 +1,4 @@
-"""Nearest vectors: as many as there are up to what is asked for, all of them visible, in the order of their cosines."""
+"""Nearest-vector search returns up to the requested number of visible facts, ordered by cosine."""
 
 import tempfile
 from contextlib import ExitStack
@@ -203,7 +203,7 @@ def test_the_score_that_is_explained_is_the_cosine(memory: Memory) -> None:
     assert pytest.approx(cosine(WordEmbedder(64), "red boat", "the red boat"), abs=1e-5) == one.score
 
 
-def test_equal_texts_come_in_the_order_in_which_they_were_stored_however_many(opening: Opening) -> None:
+def test_equal_texts_are_returned_in_insertion_order(opening: Opening) -> None:
     memory = opening(embedder=WordEmbedder(384))
     ids = [memory.store("the boat lies in the harbour", key=f"slot {n}", project=f"p{n % 3}").id for n in range(40)]
     embed(memory)
@@ -213,7 +213,7 @@ def test_equal_texts_come_in_the_order_in_which_they_were_stored_however_many(op
     assert [ids] * 60 == found
 
 
-def test_a_filter_finds_the_last_matching_fact_among_thousands_that_are_nearer(memory: Memory) -> None:
+def test_filter_finds_a_match_behind_thousands_of_nearer_facts(memory: Memory) -> None:
     fill(memory, [f"the red boat {n}" for n in range(1_000)])
     fill(memory, [f"the red boat {n}" for n in range(1_000, 1_500)], project="home")
     fill(memory, ["a blue car"], tags=["rare"])
@@ -246,7 +246,7 @@ def test_a_fact_that_was_revised_hundreds_of_times_hides_no_other(memory: Memory
     assert ("the red boat number 300", others, 3) == (contents(then)[0], set(contents(then)[1:]), len(then.hits))
 
 
-def test_a_slot_that_was_filled_hundreds_of_times_hides_no_other(memory: Memory) -> None:
+def test_key_with_hundreds_of_values_hides_no_other_fact(memory: Memory) -> None:
     fill(memory, ["a blue car", "a green river"])
     for start in range(0, 600, 200):
         memory.clock.advance(seconds=1)
@@ -263,7 +263,7 @@ def book(pages: int, about: str = "chapter") -> str:
     return "\n\n".join(f"{about} {n}. " + f"page{n} " * 100 for n in range(pages))
 
 
-def test_a_long_text_comes_once_with_the_beginning_of_the_passage_that_is_nearest(memory: Memory) -> None:
+def test_long_text_is_returned_once_with_its_nearest_passage(memory: Memory) -> None:
     fill(memory, [book(60), "page41 of another text", "a blue car"])
     embed(memory)
 
@@ -295,7 +295,7 @@ def test_many_texts_of_many_passages_are_all_found(memory: Memory) -> None:
     assert set(given) == set(contents(meant(memory, "boat chapter page3", top_k=100)))
 
 
-def test_among_clustered_vectors_hardly_any_of_the_ten_nearest_is_missed(opening: Opening) -> None:
+def test_top_ten_recall_is_high_on_clustered_vectors(opening: Opening) -> None:
     embedder = WordEmbedder(384)
     memory = opening(embedder=embedder)
     given = [f"{WORDS[n % 6]} {WORDS[n % 5]} theme{n % 50} word{n} and{n % 700}" for n in range(3_000)]
@@ -315,7 +315,7 @@ def test_among_clustered_vectors_hardly_any_of_the_ten_nearest_is_missed(opening
     assert right >= 0.97 * 10 * len(queries)
 
 
-def test_facts_outside_the_clocks_never_come_however_near(memory: Memory) -> None:
+def test_facts_outside_the_time_view_are_never_returned(memory: Memory) -> None:
     fill(memory, ["the red boat of the past"], valid_until="2026-03-02T10:00:00Z")
     fill(memory, ["the red boat of the future"], valid_from="2026-03-02T12:00:00Z")
     memory.clock.advance(hours=2)
@@ -350,7 +350,7 @@ def test_a_minimum_score_leaves_the_others_out(memory: Memory) -> None:
     assert ["the red boat"] == contents(result)
 
 
-def test_an_older_snapshot_is_answered_with_what_it_holds(memory: Memory) -> None:
+def test_older_snapshot_sees_only_its_own_vectors(memory: Memory) -> None:
     index, narrow = VectorIndex("words-1/64"), VectorFilter("1", {}, None, believed=True)
     query = WordEmbedder(64).embed(["red boat"])[0]
     fill(memory, ["the red boat"])

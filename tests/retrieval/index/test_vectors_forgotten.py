@@ -1,4 +1,4 @@
-"""What is forgotten is in no index, segment, window, cache or file, nor in the memory of the process that forgot it."""
+"""A forgotten fact leaves no trace in indexes, segments, windows, caches, files or the process's memory."""
 
 from pathlib import Path
 from typing import Any
@@ -96,7 +96,7 @@ def tables_with(memory: Memory, revisions: list[int]) -> list[str]:
     ]
 
 
-def test_a_forgotten_turn_leaves_no_text_code_or_sign_bit_in_the_files_or_in_memory(memory: Memory) -> None:
+def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Memory) -> None:
     say(memory, *(f"turn {n} of a talk about boats" for n in range(6)))
     memory.store("before", thread="talk", seq=10)
     gone = memory.store(
@@ -184,7 +184,7 @@ def test_all_passages_of_a_long_forgotten_text_are_gone(memory: Memory) -> None:
     assert ["a text that is kept"] == contents(meant(memory, f"{SECRET}7"))
 
 
-def test_the_vector_of_a_text_that_another_fact_still_has_is_no_residue(memory: Memory) -> None:
+def test_vector_shared_with_another_fact_is_not_residue(memory: Memory) -> None:
     gone = memory.store("the same words").id
     memory.store("the same words", project="home")
     embed(memory)
@@ -227,7 +227,7 @@ fact_ = st.tuples(
 
 @settings(max_examples=examples(6, 25))
 @given(given_=st.lists(fact_, min_size=2, max_size=12), gone=st.sets(st.integers(0, 11), min_size=1), data=st.data())
-def test_whatever_is_forgotten_of_whatever_was_stored_leaves_no_trace(
+def test_random_forgetting_leaves_no_trace(
     tmp_path_factory: pytest.TempPathFactory, given_: list[Any], gone: set[int], data: st.DataObject
 ) -> None:
     folder = tmp_path_factory.mktemp("forgotten")

@@ -50,7 +50,7 @@ def count_found(memory: Memory, rows: Rows, field: str = "question", among: int 
 
 
 @needs_model
-def test_the_default_set_up_puts_the_right_fact_first_in_each_language(opening: Opening) -> None:
+def test_default_search_ranks_the_right_fact_first_in_each_language(opening: Opening) -> None:
     memory = fill(opening(embedder_folder=MODELS), list_facts())
     memory.call(EmbedFacts())
 
@@ -60,7 +60,7 @@ def test_the_default_set_up_puts_the_right_fact_first_in_each_language(opening: 
     assert min(found.values()) >= FIRST_MIN, found
 
 
-def test_words_alone_put_the_right_fact_first_in_other_languages_than_english(memory: Memory) -> None:
+def test_full_text_ranks_the_right_fact_first_in_other_languages(memory: Memory) -> None:
     fill(memory, [row["fact"] for row in ROWS + THAI])
 
     found = count_found(memory, ROWS + THAI, mode="text")
@@ -145,7 +145,7 @@ def test_status_and_doctor_suggest_the_multilingual_model(memory: Memory, langua
     assert [True] == [check.ok for check in memory.call(Diagnose()).checks if check.found == suggestion]
 
 
-def test_a_sample_sees_a_language_that_only_later_facts_have(memory: Memory) -> None:
+def test_sampling_detects_a_language_used_only_in_later_facts(memory: Memory) -> None:
     fill(memory, [f"Box {n} is full" if n < 300 else f"Die Kiste {n} ist voll" for n in range(500)])
 
     assert "about 40%" in (memory.call(ReadStatus()).suggestion or "")
@@ -162,7 +162,7 @@ def test_a_sample_sees_a_language_that_only_later_facts_have(memory: Memory) -> 
     ],
     ids=["terse English", "mostly English", "chosen already", "no embedder wanted", "too big for the device"],
 )
-def test_nothing_is_suggested_where_it_would_not_help(
+def test_multilingual_model_is_not_suggested_unless_useful(
     opening: Opening, texts: list[str], options: dict[str, str]
 ) -> None:
     assert fill(opening(**options), texts).call(ReadStatus()).suggestion is None
