@@ -197,7 +197,7 @@ def test_other_formats_are_refused_before_anything_is_simulated(tmp_path: Path) 
         suites.run(suites.Options(suite="trust", plot=str(tmp_path / "plot.pdf")))
 
 
-def test_without_matplotlib_a_plot_says_what_to_install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_missing_matplotlib_gets_an_install_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(peers, "version", lambda name: None)
 
     with pytest.raises(Unavailable, match="matplotlib is not installed") as refused:

@@ -1,4 +1,4 @@
-"""Large MCP messages are queued, and none expands far beyond its wire size in memory."""
+"""Large MCP messages share a memory budget, and none expands far beyond its wire size in memory."""
 
 import asyncio
 import json
@@ -59,7 +59,7 @@ def test_commas_in_strings_do_not_count_as_values(node: Node) -> None:
     assert answer["result"]["content"][0]["text"].startswith("Stored.")
 
 
-def test_large_messages_queue_without_blocking_small_ones(node: Node) -> None:
+def test_full_budget_refuses_large_messages_but_not_small_ones(node: Node) -> None:
     text = "a" * (limits.MCP_LINE_BYTES_MAX - 1_000)
 
     async def run() -> tuple[list[httpx2.Response], list[httpx2.Response]]:

@@ -13,7 +13,7 @@ from web import Web
 LARGE = b'{"query": "' + b"a" * limits.HTTP_BLOCK_BYTES
 
 
-def test_large_bodies_queue_without_blocking_small_ones(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_budget_refuses_large_bodies_but_not_small_ones(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(body_budget, "HTTP_ARRIVING_BYTES_MAX", limits.HTTP_BLOCK_BYTES)
     web = Web(memory)
 

@@ -22,7 +22,7 @@ def restore(site):
     return maintenance.restore(site.settings, site.folder / "b.db", silent)
 
 
-def test_a_restore_counts_what_the_hub_never_received(laptop):
+def test_restore_counts_unsynced_facts(laptop):
     back_up(laptop)
     laptop.store("synced")
     withdrawn = laptop.store("retracted later")

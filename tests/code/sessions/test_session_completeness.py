@@ -115,7 +115,7 @@ def test_an_untracked_secrets_file_is_deleted_on_neither_side(shop: Repository) 
     assert "b" == read(task, "b.pem")
 
 
-def test_a_flush_carries_tracked_secrets_and_fails_for_what_it_leaves_out(shop: Repository) -> None:
+def test_flush_includes_tracked_secrets_and_fails_on_omitted_files(shop: Repository) -> None:
     task = start(shop.write({"prod.tfvars": VARIABLES}).commit().write({"own.pem": "k", "account.json": KEY_FILE}))
     task.write({"prod.tfvars": "edited"})
     assert 0 == shop.ask(requests.RunFlush(tree="task", branch="out")).exit_code

@@ -198,7 +198,7 @@ def test_every_response_has_security_headers(visitor: Visitor) -> None:
         assert "nosniff" == headers["x-content-type-options"]
 
 
-def test_an_empty_memory_says_what_to_do(visitor: Visitor) -> None:
+def test_empty_pages_suggest_a_command(visitor: Visitor) -> None:
     for page, command in (
         ("/", "store"),
         ("/search", "store"),

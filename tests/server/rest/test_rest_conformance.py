@@ -84,7 +84,7 @@ def test_responses_match_the_openapi_document(node: Node, route: schemathesis.AP
 
 @pytest.mark.soak
 @pytest.mark.parametrize("route", _MEMORY)
-def test_request_sequences_match_the_openapi_document(
+def test_responses_match_the_openapi_document_in_a_long_run(
     node: Node, route: schemathesis.APIOperation, tmp_path: Path
 ) -> None:
     answer_as_described(node, route, tmp_path, examples=1_000)

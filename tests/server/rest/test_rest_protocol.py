@@ -85,7 +85,7 @@ def test_matching_etag_returns_not_modified(web: Web) -> None:
     assert 200 == changed.status_code
 
 
-def test_etag_is_specific_to_the_api_key(web: Web) -> None:
+def test_etag_does_not_bypass_authentication(web: Web) -> None:
     web.memory.store("Invoices leave on the 3rd")
     tag = web.ask("GET", "/v1/facts").headers["etag"]
 
