@@ -1,1 +1,1 @@
-"""The code side of anchors: citing a unit, and finding out what became of it."""
+"""Anchors in code memory: linking a fact to a symbol, and checking whether that symbol changed."""

@@ -1,4 +1,4 @@
-"""What became of a cited unit in one tree."""
+"""Checking whether an anchored symbol was changed, moved or deleted in a tree."""
 
 import difflib
 import time
@@ -26,14 +26,17 @@ _COMPARED_LINES_MAX = 5_000
 
 
 class AnchorChecker:
-    """Checks records against a tree. Unless it may `wait`, the search for moved units ends at `code.deadline_ms`."""
+    """Checker of anchor records against a tree.
+
+    Unless `wait` is set, the search for moved symbols stops after `code.deadline_ms`.
+    """
 
     def __init__(self, ctx: JobContext, reader: UnitReader, *, wait: bool = False) -> None:
         self._ctx, self._reader, self.comparer = ctx, reader, CodeComparer(reader)
         self._deadline = None if wait else time.monotonic() + ctx.settings.deadline_ms / 1000
 
     def is_about_tree(self, record: AnchorRecord) -> bool:
-        """Whether a record was made in this repository, which may have another name on another machine."""
+        """Check whether a record was created in this repository, whose name may differ between machines."""
         reader = self._reader
         return (
             record.workspace == reader.workspace.record.name
@@ -42,12 +45,12 @@ class AnchorChecker:
         )
 
     def check(self, record: AnchorRecord, *, renew: bool = False) -> CheckedAnchor:
-        """The state of a record, which is remembered until the tree changes. With `renew`, also its new record."""
+        """Return a record's state, cached until the tree changes. With `renew`, include an updated record."""
         self._ctx.check_cancelled()
         memo, tree = self._reader.view.memo, self._reader.tree
         if record not in memo:
             try:
-                memo[record] = self._follow(record)
+                memo[record] = self._compute_state(record)
             except (NotFound, TimedOut, TooLarge) as error:
                 return CheckedAnchor(record, leave_unchecked(record, error.message))
         anchor, placed = memo[record]
@@ -56,38 +59,38 @@ class AnchorChecker:
             record, replace(anchor, workspace=self._reader.workspace.record.name, tree=tree.name), renewed
         )
 
-    def _follow(self, record: AnchorRecord) -> tuple[Anchor, PlacedUnit | None]:
+    def _compute_state(self, record: AnchorRecord) -> tuple[Anchor, PlacedUnit | None]:
         reader = self._reader
         units = reader.list_units(record.path)
-        namesakes = self._list_namesakes(record)
-        found = next((placed for placed in namesakes if placed.unit.body_hash == record.body_hash), None)
-        for placed in [found] if found else namesakes:
+        same_name = self._list_same_name_units(record)
+        match = next((placed for placed in same_name if placed.unit.body_hash == record.body_hash), None)
+        for placed in [match] if match else same_name:
             if self.comparer.is_as_cited(record, placed):
                 return self._describe(record, placed, None), placed
         body = reader.read_cited_body(record)
-        found = found or (self._choose_overload(namesakes, body or "") if namesakes else self._search(record, body))
-        if found:
-            return self._describe(record, found, body), found
+        match = match or (self._choose_overload(same_name, body or "") if same_name else self._search(record, body))
+        if match:
+            return self._describe(record, match, body), match
         if units and (record.path in reader.view.syntax_errors or record.path not in reader.view.sources):
             return leave_unchecked(record, "its file cannot be parsed"), None
         return Anchor(path=record.path, name=record.name, state="gone"), None
 
-    def _choose_overload(self, namesakes: list[PlacedUnit], body: str) -> PlacedUnit:
-        if len(namesakes) == 1:
-            return namesakes[0]
+    def _choose_overload(self, overloads: list[PlacedUnit], body: str) -> PlacedUnit:
+        if len(overloads) == 1:
+            return overloads[0]
         cited = pair_tokens(body, "")
-        return max(namesakes, key=lambda one: measure_similarity(cited, pair_tokens(self._reader.read_body(one), "")))
+        return max(overloads, key=lambda one: measure_similarity(cited, pair_tokens(self._reader.read_body(one), "")))
 
     def _search(self, record: AnchorRecord, body: str | None) -> PlacedUnit | None:
         progress = self._ctx.progress if self._deadline is None else silent
         is_overdue = self._deadline is not None and time.monotonic() > self._deadline
         if is_overdue or not self._reader.complete_index(progress, self._deadline):
-            raise TimedOut("it is no longer there, and the search for it is not finished")
+            raise TimedOut("the symbol is missing from its file, and the search for it has not finished")
         search = SuccessorSearch(self._reader, record, body)
         return search.find_moved() or self._search_history(record, search)
 
     def _search_history(self, record: AnchorRecord, direct: SuccessorSearch) -> PlacedUnit | None:
-        """Go on from the unit's last committed version. `direct` compares the cited version with the tree."""
+        """Search from the symbol's last committed version. Fall back to `direct`, which uses the cited version."""
         try:
             last, is_deleted = trace_unit(self._reader, record)
         except (NotFound, TooLarge, Unavailable):  # a shallow or partial clone lacks commits or their files
@@ -97,11 +100,11 @@ class AnchorChecker:
         if last == record:
             return direct.find()
         body = self._reader.read_cited_body(last)
-        if namesakes := self._list_namesakes(last):
-            return self._choose_overload(namesakes, body or "")
+        if same_name := self._list_same_name_units(last):
+            return self._choose_overload(same_name, body or "")
         return SuccessorSearch(self._reader, last, body).find() or direct.find()
 
-    def _list_namesakes(self, record: AnchorRecord) -> list[PlacedUnit]:
+    def _list_same_name_units(self, record: AnchorRecord) -> list[PlacedUnit]:
         units = self._reader.list_units(record.path)
         return [PlacedUnit(record.path, unit) for unit in units if unit.qualified_name == record.name]
 
@@ -113,7 +116,7 @@ class AnchorChecker:
         if self.comparer.is_as_cited(record, placed):
             return anchor
         if is_secret_file(record.path, (body or "").encode()) or self._reader.is_secret(path):
-            return replace(anchor, state="stale", reason="changes of a secrets file are not shown")
+            return replace(anchor, state="stale", reason="changes to a secrets file are not shown")
         if body is None:
             return replace(anchor, state="stale", reason="the cited text is not on this machine")
         diff = _format_diff(body, self._reader.read_body(placed))
@@ -121,7 +124,7 @@ class AnchorChecker:
 
 
 def _format_diff(old: str, new: str) -> str | None:
-    """The start of a unified diff, without credentials: it reaches agents that did not ask for this file."""
+    """Return the start of a unified diff, with credentials redacted because agents see it without asking."""
     if any("\0" in text or text.count("\n") > _COMPARED_LINES_MAX for text in (old, new)):
         return None
     before, after = (redact(text, credentials.find(text)).split("\n") for text in (old, new))

@@ -1,4 +1,4 @@
-"""From a name to the one unit that a fact cites. Overloads share a name, and are cited together."""
+"""Resolving a name to the symbol that a fact cites. Overloads share a name and are cited together."""
 
 import math
 import posixpath
@@ -16,44 +16,49 @@ from cortex.errors import Invalid
 
 
 def find_named(ctx: JobContext, reader: UnitReader, name: str) -> list[PlacedUnit]:
-    """The unit that a caller named. `path:name` parses that file alone. Raises NotFound and Invalid."""
-    found = _find_in_file(reader, name)
-    if not found:
+    """Find the symbol that the caller named, or raise NotFound or Invalid. `path:name` parses only that file."""
+    matches = _find_in_file(reader, name)
+    if not matches:
         reader.complete_index(ctx.progress)
         units = find_units(Inquiry(reader.opened, math.inf, ctx.check_cancelled), name)
-        found = [PlacedUnit(unit.path, reader.list_units(unit.path)[unit.ordinal]) for unit in units]
-    if len(addresses := _list_addresses(found)) > 1:
-        raise Invalid(f"{name[:200]!r} fits {len(addresses):,} units", f"give one of {join_some(addresses)}")
-    return found
+        matches = [PlacedUnit(unit.path, reader.list_units(unit.path)[unit.ordinal]) for unit in units]
+    if len(addresses := _list_addresses(matches)) > 1:
+        raise Invalid(
+            f"ambiguous name: {name[:200]!r} matches {len(addresses):,} symbols", f"use one of {join_some(addresses)}"
+        )
+    return matches
 
 
 def find_mentioned(reader: UnitReader, name: str, mentions: Sequence[str]) -> list[PlacedUnit]:
-    """The unit that a name in a text stands for, or none if there is any doubt. A mentioned file settles a tie."""
+    """Find the symbol that a name in a text refers to. Return an empty list if the name is ambiguous.
+
+    If several symbols match, those in a file that the text also mentions are preferred.
+    """
     name = name.replace("::", ":" if "." in name.partition("::")[0] else ".")
-    found = []
+    matches = []
     if ":" in name:
         try:
-            found = _find_in_file(reader, name)
+            matches = _find_in_file(reader, name)
         except Invalid:  # a path outside the tree
             return []
-    elif not reader.tree.unindexed:  # in a partial index a name only seems to be unique
-        namesakes = map(PlacedUnit._make, reader.view.units_named(name.rpartition(".")[2]))
-        found = [placed for placed in namesakes if _is_meant(reader, placed, name)]
+    elif not reader.tree.unindexed:  # a partial index cannot show that a name is unique
+        same_name = map(PlacedUnit._make, reader.view.units_named(name.rpartition(".")[2]))
+        matches = [placed for placed in same_name if _is_likely_match(reader, placed, name)]
         mentioned_paths = tuple(f"/{mention}" for mention in mentions)
-        found = [placed for placed in found if f"/{placed.path}".endswith(mentioned_paths)] or found
-    return found if len(_list_addresses(found)) == 1 else []
+        matches = [placed for placed in matches if f"/{placed.path}".endswith(mentioned_paths)] or matches
+    return matches if len(_list_addresses(matches)) == 1 else []
 
 
 def _find_in_file(reader: UnitReader, address: str) -> list[PlacedUnit]:
-    given_path, _, name = address.partition(":")
-    path = reader.opened.locate(given_path)
+    raw_path, _, name = address.partition(":")
+    path = reader.opened.locate(raw_path)
     units = [unit for unit in reader.list_units(path) if unit.kind != "declaration"]
     exact = [unit for unit in units if unit.qualified_name == name]
     return [PlacedUnit(path, unit) for unit in exact or [one for one in units if one.name == name]]
 
 
-def _is_meant(reader: UnitReader, placed: PlacedUnit, name: str) -> bool:
-    """Whether the qualifiers fit, and the unit is one that people refer to by such a name."""
+def _is_likely_match(reader: UnitReader, placed: PlacedUnit, name: str) -> bool:
+    """Check whether the name's qualifiers match, and people would plausibly use this name for the symbol."""
     path, unit = placed
     if reader.view.language(path) not in WITH_EDGES or unit.kind == "declaration":
         return False

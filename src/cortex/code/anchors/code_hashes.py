@@ -1,4 +1,4 @@
-"""A hash of a unit's code that comments, docstrings and formatting do not change."""
+"""A hash of a symbol's code that ignores comments, docstrings and formatting."""
 
 import hashlib
 import re
@@ -13,18 +13,21 @@ from cortex.code.syntax.parsing import parse_source
 from cortex.code.units import Unit
 from cortex.errors import ParseError
 
-# A syntax tree takes up to a hundred times the bytes of its source.
+# A syntax tree uses up to 100 times as much memory as its source.
 HASHED_BYTES_MAX = 512 << 10
 
 
 class CodeHasher:
-    """Hashes the units of one normalized source. It parses in this process, so the indexer must have read it first."""
+    """Hasher for the symbols of one normalized source file.
+
+    It parses in this process without resource limits, so only pass files that the indexer has already parsed.
+    """
 
     def __init__(self, source: bytes, language: str) -> None:
         self._source, self._language = source, language
 
     def hash_unit(self, unit: Unit) -> str | None:
-        """The hash, which leaves out the unit's own name. None if the code is too large or too deeply nested."""
+        """Hash a symbol's code, excluding its name. Return None if the code is too large or too deeply nested."""
         if len(self._source) > HASHED_BYTES_MAX:
             return None
         try:
@@ -34,7 +37,7 @@ class CodeHasher:
 
     @cached_property
     def _tree(self) -> Tree:
-        # The indexer's own parsers may blank out parts of the source.
+        # Parse the file again, because the indexer's parsers may blank out parts of the source.
         return parse_source(self._source, self._language)
 
     def _read_shape(self, unit: Unit) -> Shape:
@@ -46,10 +49,10 @@ class CodeHasher:
         return read_shape(source, self._language, self._tree.root_node, (start, end), name_start)
 
     def _find_name(self, unit: Unit) -> tuple[int, int]:
-        """Find the span of the unit's name. A CSS rule has none, since its selector counts as code."""
+        """Find the byte span of the symbol's name. A CSS rule has none, because its selector counts as code."""
         position = unit.start_byte
         for _ in range(unit.name_line - unit.line):
             position = self._source.find(b"\n", position) + 1
         word = re.compile(rb"(?<!\w)%b(?!\w)" % re.escape(unit.name.encode()))
-        found = word.search(self._source, position, unit.end_byte) if unit.name and self._language != "css" else None
-        return found.span() if found else (-1, -1)
+        match = word.search(self._source, position, unit.end_byte) if unit.name and self._language != "css" else None
+        return match.span() if match else (-1, -1)

@@ -1,4 +1,4 @@
-"""Whether two versions of a unit have the same code, apart from comments and formatting."""
+"""Comparison of two versions of a symbol, ignoring comments and formatting."""
 
 from contextlib import suppress
 from functools import lru_cache
@@ -16,15 +16,15 @@ from cortex.code.versions.secret_files import is_secret_file
 from cortex.errors import TooLarge, Unavailable
 
 _CACHED_HASHES_MAX = 10_000
-# Each holds a syntax tree.
+# Each open file keeps a syntax tree in memory.
 _OPEN_FILES_MAX = 2
 
-# By path, blob and place. Unlike the memo of a tree, these outlast edits.
+# Hashes by path, blob, byte range and name. Unlike a tree's memo, this cache survives edits.
 _hashes: dict[tuple[str, str, int, int, str], str] = {}
 
 
 class UnitVersion(NamedTuple):
-    """A unit in one version of its file."""
+    """A symbol in one version of its file."""
 
     path: str
     blob: str
@@ -32,18 +32,18 @@ class UnitVersion(NamedTuple):
 
 
 class CodeComparer:
-    """Compares the units of a tree with earlier versions, for one job."""
+    """Comparer of a tree's symbols with their earlier versions. It lives for one job."""
 
     def __init__(self, reader: UnitReader) -> None:
         self._reader = reader
         self._open_file = lru_cache(_OPEN_FILES_MAX)(self._make_hasher)
 
     def cite(self, placed: PlacedUnit, *, inferred: bool = False) -> AnchorRecord:
-        """The record of a unit with the hash of its code, which stays comparable when the cited text is lost."""
+        """Build a symbol's anchor record, with a code hash that can be compared even if the cited text is lost."""
         return replace(self._reader.cite(placed, inferred=inferred), code_hash=self._hash(self._locate(placed)))
 
     def is_as_cited(self, record: AnchorRecord, placed: PlacedUnit) -> bool:
-        """Whether a unit of the tree has the code that a record cites."""
+        """Check whether a symbol in the tree has the same code that a record cites."""
         current = self._locate(placed)
         has_same_text = placed.unit.body_hash == record.body_hash
         # `body_hash` also ignores blank lines and trailing spaces inside strings.
@@ -59,7 +59,7 @@ class CodeComparer:
         return self.is_same(UnitVersion(record.path, *cited), placed)
 
     def is_same(self, former: UnitVersion, placed: PlacedUnit) -> bool:
-        """Whether a unit of the tree has the code of a former version."""
+        """Check whether a symbol in the tree has the same code as an earlier version."""
         has_same_text = former.unit.body_hash == placed.unit.body_hash
         before, after = self._hash(former), self._hash(self._locate(placed))
         if before is None or after is None:
@@ -75,8 +75,8 @@ class CodeComparer:
     def _hash(self, version: UnitVersion) -> str | None:
         path, blob, unit = version
         key = path, blob, unit.start_byte, unit.end_byte, unit.name
-        if known := _hashes.get(key):
-            return known
+        if cached := _hashes.get(key):
+            return cached
         hasher = self._open_file(path, blob)
         if code_hash := hasher.hash_unit(unit) if hasher else None:
             if len(_hashes) >= _CACHED_HASHES_MAX:
@@ -85,7 +85,7 @@ class CodeComparer:
         return code_hash
 
     def _make_hasher(self, path: str, blob: str) -> CodeHasher | None:
-        """None for a secrets file, and for any file that a parser process has not read within its limits."""
+        """Return None for a secrets file, or a file that a parser process could not parse within its limits."""
         reader = self._reader
         units = reader.list_former_units(path, blob)
         if not units or units[MODULE_UNIT].docstring.startswith("Not outlined"):

@@ -12,34 +12,34 @@ from cortex.code.anchors.reader import PlacedUnit, UnitReader
 from cortex.code.trees.model import FileEntry
 from cortex.code.trees.tree import Tree
 
-# How many of the files that changed last are looked at after a shell command.
+# The number of recently changed files to check after a shell command.
 RECENT_FILES_MAX = 200
 
-# The version of each file at the last edit, so that a shell command does not bring up earlier edits again.
+# The last reported version of each file, so that a shell command does not report earlier edits again.
 _reported: WeakKeyDictionary[Tree, dict[str, FileEntry | None]] = WeakKeyDictionary()
 
 
 def select_changed(
     reader: UnitReader, checker: AnchorChecker, records: Iterable[AnchorRecord], paths: set[str] | None
 ) -> list[CheckedAnchor]:
-    """Check the records whose code differs since before the latest change of `paths`; for None, of any file."""
+    """Return the anchors whose code was changed by the latest edit of `paths`, or of any file if `paths` is None."""
     tree = reader.tree
     old_blobs = _find_old_blobs(reader, paths)
     if not old_blobs:
         return []
-    if paths is None:  # a fact that cites the present version was stored after the change
+    if paths is None:  # a fact that cites the current version was stored after the change
         records = [one for one in records if one.path not in tree.files or tree.files[one.path].blob != one.blob]
     nearby = (record for record in records if record.path in old_blobs or reader.has_left(record))
     checked = map(checker.check, filter(checker.is_about_tree, nearby))
     edit = _Edit(reader, checker.comparer, old_blobs)
     changed = [one for one in checked if edit.has_changed(one.record, one.anchor)]
-    # Last, because the job runs again if a file changes under it.
+    # Record this last, because the job is retried if a file changes while it runs.
     _reported.setdefault(tree, {}).update({path: tree.files.get(path) for path in old_blobs})
     return changed
 
 
 def _find_old_blobs(reader: UnitReader, paths: set[str] | None) -> dict[str, str | None]:
-    """The blob of each edited file before its latest change, or else in the last commit. None for a new file."""
+    """Return each edited file's blob before its latest change, or else in the last commit. New files map to None."""
     tree, reported = reader.tree, _reported.get(reader.tree, {})
     recent = list(tree.previous)[-RECENT_FILES_MAX:]
     edited = (
@@ -55,33 +55,35 @@ def _find_old_blobs(reader: UnitReader, paths: set[str] | None) -> dict[str, str
 
 
 class _Edit:
-    """The edited files as they were before."""
+    """The contents of the edited files before the edit."""
 
     def __init__(self, reader: UnitReader, comparer: CodeComparer, old_blobs: Mapping[str, str | None]) -> None:
         self._reader, self._comparer, self._old_blobs = reader, comparer, old_blobs
 
     def has_changed(self, record: AnchorRecord, anchor: Anchor) -> bool:
         if anchor.line is not None and anchor.path in self._old_blobs:
-            namesakes = [one for one in self._list_before(anchor.path) if one.unit.qualified_name == anchor.name]
-            if not namesakes:  # it arrived here, unless the edit only fixed a syntax error that hid it
+            old_versions = [one for one in self._list_old_units(anchor.path) if one.unit.qualified_name == anchor.name]
+            if not old_versions:  # the edit added it, or only fixed a syntax error that hid it
                 return anchor.state != "fresh"
             units = self._reader.list_units(anchor.path)
             unit = next(one for one in units if (one.qualified_name, one.line) == (anchor.name, anchor.line))
-            return not any(self._comparer.is_same(one, PlacedUnit(anchor.path, unit)) for one in namesakes)
-        # An earlier edit may have renamed or moved it, which keeps its hash.
-        return record.address in self._removed or (anchor.line is None and record.body_hash in self._removed.values())
+            return not any(self._comparer.is_same(one, PlacedUnit(anchor.path, unit)) for one in old_versions)
+        # An earlier edit may have renamed or moved the symbol, which does not change its hash.
+        return record.address in self._removed_hashes or (
+            anchor.line is None and record.body_hash in self._removed_hashes.values()
+        )
 
-    def _list_before(self, path: str) -> list[UnitVersion]:
+    def _list_old_units(self, path: str) -> list[UnitVersion]:
         blob = self._old_blobs[path]
         return [UnitVersion(path, blob, unit) for unit in self._reader.list_units_at(path, blob)] if blob else []
 
     @cached_property
-    def _removed(self) -> dict[str, str]:
-        """The hash of each removed unit by its address. A syntax error can hide units that are still there."""
+    def _removed_hashes(self) -> dict[str, str]:
+        """The hash of each removed symbol, by address. Files with syntax errors are skipped: an error can hide symbols."""
         removed: dict[str, str] = {}
         for path in self._old_blobs:
             present = {unit.qualified_name for unit in self._reader.list_units(path)}
             if path not in self._reader.view.syntax_errors:
-                units = (one.unit for one in self._list_before(path) if one.unit.qualified_name not in present)
+                units = (one.unit for one in self._list_old_units(path) if one.unit.qualified_name not in present)
                 removed |= {format_address(path, unit.qualified_name): unit.body_hash for unit in units}
         return removed

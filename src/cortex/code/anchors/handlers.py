@@ -1,4 +1,4 @@
-"""The handlers of the jobs about anchors, and the choice of the tree that each record is checked in."""
+"""Handlers of the anchor jobs, and selection of the tree in which each record is checked."""
 
 import dataclasses
 from collections.abc import Callable, Iterator, Sequence
@@ -28,7 +28,7 @@ T = TypeVar("T")
 
 TOUCHED_FILES_MAX = 100
 _PROBED_COMMITS_MAX = 3
-_NO_WORKSPACE = "its repository is no workspace here: run `cortex code index` in it"
+_NO_WORKSPACE = "its repository is not indexed on this machine: run `cortex code index` in it"
 
 
 def cite_units(ctx: JobContext, job: jobs.CiteUnits) -> jobs.Citations:
@@ -59,9 +59,9 @@ def check_anchors(ctx: JobContext, job: jobs.CheckAnchors) -> jobs.CheckedAnchor
         return [checker.check(record, renew=job.renew) for record in remaining if checker.is_about_tree(record)]
 
     for target in _list_targets(ctx, job):
-        for one in _read_tree(ctx, target, check):
-            checked.append(one)
-            del remaining[one.record]
+        for checked_anchor in _read_tree(ctx, target, check):
+            checked.append(checked_anchor)
+            del remaining[checked_anchor.record]
         if not remaining:
             break
     checked += [jobs.CheckedAnchor(record, leave_unchecked(record, _NO_WORKSPACE)) for record in remaining]
@@ -118,11 +118,16 @@ def _read_tree(ctx: JobContext, target: JobTarget, read: Callable[[UnitReader], 
 
 
 def _find_own_target(ctx: JobContext, job: TreeJob[Any]) -> JobTarget | None:
-    """The tree that the job names, or that of the caller's folder, or of its project. Adopts nothing unasked."""
+    """Find the tree that the job names, or else that of the caller's folder or project.
+
+    A new workspace is registered only if the job names a workspace or tree.
+    """
     if job.workspace or job.tree:
         return find_target(ctx, job)
     if ctx.caller.folder is None:
-        return next((JobTarget(one) for one in _list_visible(ctx) if one.project == ctx.caller.project), None)
+        return next(
+            (JobTarget(one) for one in _list_accessible_workspaces(ctx) if one.project == ctx.caller.project), None
+        )
     try:
         return find_target(dataclasses.replace(ctx, caller=replace(ctx.caller, may_register=False)), job)
     except NotFound:
@@ -130,7 +135,7 @@ def _find_own_target(ctx: JobContext, job: TreeJob[Any]) -> JobTarget | None:
 
 
 def _list_targets(ctx: JobContext, job: jobs.CheckAnchors) -> Iterator[JobTarget]:
-    """The caller's own tree, then the main trees of the workspaces that the records name."""
+    """Yield the caller's own tree, then the main trees of the workspaces that the records name."""
     if own := _find_own_target(ctx, job):
         yield own
     elif git := _open_git(ctx):
@@ -138,15 +143,17 @@ def _list_targets(ctx: JobContext, job: jobs.CheckAnchors) -> Iterator[JobTarget
         if any(map(git.find_commit, commits[:_PROBED_COMMITS_MAX])):  # a new clone of the cited repository
             yield find_target(ctx, job)
     names = {record.workspace for record in job.records}
-    yield from (JobTarget(one) for one in _list_visible(ctx) if one.name in names and Path(one.root).is_dir())
+    yield from (
+        JobTarget(one) for one in _list_accessible_workspaces(ctx) if one.name in names and Path(one.root).is_dir()
+    )
 
 
-def _list_visible(ctx: JobContext) -> list[WorkspaceRecord]:
+def _list_accessible_workspaces(ctx: JobContext) -> list[WorkspaceRecord]:
     return [one for one in registry.list_workspaces(ctx.settings.folder).workspaces if ctx.caller.reaches(one.project)]
 
 
 def _open_git(ctx: JobContext) -> Git | None:
-    """The repository around the caller's folder, if the caller may make it a workspace."""
+    """Open the repository that contains the caller's folder, if the caller may register it as a workspace."""
     if ctx.caller.folder is None or not ctx.caller.may_register:
         return None
     root = locate_folder(real_path(Path(ctx.caller.folder)), []).tree_root
@@ -154,16 +161,16 @@ def _open_git(ctx: JobContext) -> Git | None:
     return Git(root, folders) if folders else None
 
 
-def _locate_paths(reader: UnitReader, given: Sequence[str]) -> set[str]:
+def _locate_paths(reader: UnitReader, raw_paths: Sequence[str]) -> set[str]:
     paths = set()
-    for path in given:
+    for path in raw_paths:
         with suppress(Invalid):  # agents also edit files outside the tree
             paths.add(reader.opened.locate(path))
     return paths
 
 
 def _list_working_paths(reader: UnitReader) -> set[str]:
-    """The files with uncommitted changes, and those below the caller's folder unless that is the root."""
+    """List the files with uncommitted changes, plus those under the caller's folder unless it is the root."""
     tree, folder = reader.tree, reader.opened.folder
     changed = tree.previous if tree.kind == "folder" else (change.path for change in reader.workspace.changes(tree))
     return {*changed, *(path for path in (tree.files if folder else ()) if path.startswith(f"{folder}/"))}

@@ -1,4 +1,7 @@
-"""Following a unit through the commits that renamed or moved it. In one commit it changes little and has few rivals."""
+"""Tracing a symbol through the commits that renamed or moved it.
+
+Within a single commit, a symbol changes little and there are few other candidates, so matching is reliable.
+"""
 
 from bisect import bisect_left
 from typing import NamedTuple
@@ -13,33 +16,33 @@ from cortex.code.trees.git import Git
 from cortex.code.workspaces.workspace import Workspace
 
 MOVES_MAX = 8
-# All files that a commit changed are parsed, so the trace ends before a larger one.
+# Tracing parses every file that a commit changed, so it stops at a commit that changed more files than this.
 CHANGED_FILES_MAX = 200
 _CACHED_TRACES_MAX = 5_000
 
 
 class UnitTrace(NamedTuple):
-    """The last committed version of a unit that was found, and whether a commit removed it without a successor."""
+    """The last committed version of a symbol, and whether a commit deleted the symbol instead of moving it."""
 
     last: AnchorRecord
     is_deleted: bool = False
 
 
-# By record and commit. Unlike the memo of a tree, these outlast edits.
+# Traces by record and commit. Unlike a tree's memo, this cache survives edits.
 _traces: WeakKeyDictionary[Workspace, dict[tuple[AnchorRecord, str], UnitTrace]] = WeakKeyDictionary()
 
 
 def trace_unit(reader: UnitReader, record: AnchorRecord) -> UnitTrace:
-    """Follow a record up to the tree's commit."""
+    """Follow a record's symbol through history up to the tree's commit."""
     git, head = reader.workspace.trees.git, reader.tree.head.commit
     if not (git and head and record.name and record.commit != head and reader.has_commit(record.commit)):
         return UnitTrace(record)
-    known = _traces.setdefault(reader.workspace, {})
-    if (record, head) not in known:
-        if len(known) >= _CACHED_TRACES_MAX:
-            del known[next(iter(known))]
-        known[record, head] = _follow_moves(reader, git, record, head)
-    return known[record, head]
+    traces = _traces.setdefault(reader.workspace, {})
+    if (record, head) not in traces:
+        if len(traces) >= _CACHED_TRACES_MAX:
+            del traces[next(iter(traces))]
+        traces[record, head] = _follow_moves(reader, git, record, head)
+    return traces[record, head]
 
 
 def _follow_moves(reader: UnitReader, git: Git, record: AnchorRecord, head: str) -> UnitTrace:
@@ -61,15 +64,15 @@ def _follow_moves(reader: UnitReader, git: Git, record: AnchorRecord, head: str)
 
 
 def _find_removal(reader: UnitReader, git: Git, record: AnchorRecord, head: str) -> str | None:
-    """The commit after which the cited file no longer has the unit."""
+    """Find the commit that removed the symbol from the cited file."""
     span, path = f"{record.commit}..{head}", f":(literal){record.path}"
     commits = git.run("rev-list", "--first-parent", "--reverse", span, "--", path).split()
-    place = bisect_left(commits, x=True, key=lambda commit: _cite_at(reader, git, record, commit) is None)
-    return commits[place] if place < len(commits) else None
+    position = bisect_left(commits, x=True, key=lambda commit: _cite_at(reader, git, record, commit) is None)
+    return commits[position] if position < len(commits) else None
 
 
 def _cite_at(reader: UnitReader, git: Git, record: AnchorRecord, commit: str) -> AnchorRecord | None:
-    """The record of the unit at the same address in a commit. Of overloads, an unchanged one is preferred."""
+    """Return the record of the symbol at the same address in a commit, preferring an unchanged overload."""
     blob = git.run("rev-parse", "--verify", "--quiet", f"{commit}:{record.path}").strip()
     units = reader.list_former_units(record.path, blob) if blob else []
     hashes = [unit.body_hash for unit in units if unit.qualified_name == record.name]

@@ -1,4 +1,4 @@
-"""The jobs about anchors. Clients import this module, so it imports nothing heavy."""
+"""Job types for anchors. Clients import this module, so it must not import anything slow."""
 
 from msgspec import Struct
 
@@ -7,25 +7,28 @@ from cortex.code.jobs import TreeJob
 
 
 class Citations(Struct, frozen=True):
-    """The records for each name that was asked about."""
+    """The anchor records for each requested name."""
 
     records: dict[str, list[AnchorRecord]]
 
 
 class CiteUnits(TreeJob[Citations], frozen=True, kw_only=True):
-    """Cite the units that a caller named. A name that fits none, or several, is an error."""
+    """Create anchor records for the named symbols. An unknown or ambiguous name is an error."""
 
     names: list[str]
 
 
 class CiteMentions(TreeJob[Citations], frozen=True, kw_only=True):
-    """Cite those names from a text that fit exactly one unit. Adopts no workspace and builds no index."""
+    """Create anchor records for the names in a text that match exactly one symbol.
+
+    This never registers a workspace or builds an index.
+    """
 
     names: list[str]
 
 
 class CheckedAnchor(Struct, frozen=True):
-    """The state of a record. `renewed` cites the unit as it is now, if that was asked for and it was found."""
+    """The state of a record. `renewed` cites the current code, if renewal was requested and the symbol was found."""
 
     record: AnchorRecord
     anchor: Anchor
@@ -43,37 +46,37 @@ class CheckedAnchors(Struct, frozen=True):
 
 
 class CheckAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
-    """Check each record in the caller's tree, or in the workspace that it was made in if that is another repository."""
+    """Check each record in the caller's tree, or in the record's own workspace if that is another repository."""
 
     records: list[AnchorRecord]
-    # Whether to wait for the whole index when a unit has to be searched for.
+    # Whether to wait for indexing to finish before searching for a moved symbol.
     wait: bool = False
-    # Whether to cite each unit again.
+    # Whether to return an updated record for each symbol.
     renew: bool = False
 
 
 class SelectAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
-    """Check the records that lead into these files; without any, into the files that the caller is working on."""
+    """Check the records that point into `paths`, which defaults to the files that the caller is working on."""
 
     records: list[AnchorRecord]
     paths: list[str] = []
 
 
 class SelectEditedAnchors(TreeJob[CheckedAnchors], frozen=True, kw_only=True):
-    """Check the records whose code the latest edit of these files changed; without any, of the files changed since."""
+    """Check the records affected by the latest edit of `paths`, which defaults to all recently edited files."""
 
     records: list[AnchorRecord]
     paths: list[str] = []
 
 
 class TouchedUnits(Struct, frozen=True):
-    """Addresses of units, and paths of files in which no named unit changed."""
+    """Addresses of changed symbols, and paths of changed files in which no named symbol changed."""
 
     addresses: list[str]
 
 
 class ListTouchedUnits(TreeJob[TouchedUnits], frozen=True, kw_only=True):
-    """List what differs from the revision `since`, or from HEAD; with `paths`, only in those files."""
+    """List the symbols changed since the revision `since` (default: HEAD), optionally only in `paths`."""
 
     since: str | None = None
     paths: list[str] = []

@@ -1,4 +1,4 @@
-"""Reading the units of a tree file by file, so that most anchors need no complete index."""
+"""Reading a tree's symbols one file at a time, so that most anchors can be checked without a complete index."""
 
 import textwrap
 import time
@@ -21,7 +21,7 @@ from cortex.code.workspaces.access import JobTarget, OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import TooLarge, Unavailable
 
-# Catching up with this many edited files does not count as building an index.
+# Up to this many edited files are indexed immediately, even by jobs that never build an index.
 EDITED_FILES_MAX = 30
 _CACHED_FILES_MAX = 32
 _CACHED_COMMITS_MAX = 8
@@ -29,14 +29,14 @@ _SEARCHED_COMMITS_MAX = 20
 
 
 class PlacedUnit(NamedTuple):
-    """A unit with the path of its file."""
+    """A symbol and the path of its file."""
 
     path: str
     unit: Unit
 
 
 class UnitReader:
-    """A refreshed tree, for one job."""
+    """Reader of the symbols in a refreshed tree. It lives for one job."""
 
     def __init__(self, opened: OpenedTree) -> None:
         self.opened, self.workspace, self.view, self.tree = opened, opened.workspace, opened.view, opened.view.tree
@@ -47,19 +47,19 @@ class UnitReader:
         self.open_commit = lru_cache(_CACHED_COMMITS_MAX)(self._open_commit)
 
     def complete_index(self, progress: Progress = silent, deadline: float | None = None) -> bool:
-        """Index the rest of the tree. Returns whether that was done by the deadline."""
+        """Index the rest of the tree, and return whether indexing finished before the deadline."""
         self.view.catch_up(progress, deadline)
         return not self.tree.unindexed
 
     def list_units(self, path: str) -> list[Unit]:
-        """The units of a file. One that cannot be parsed is a single unit, whose hash is its blob id."""
+        """List a file's symbols. A file that cannot be parsed is one symbol whose hash is its blob id."""
         if (entry := self.tree.files.get(path)) is None:
             return []
         units = self.view.units(path) or self.workspace.units_of(self.tree, path, entry.blob)
         return units or [_make_file_unit(entry.blob)]
 
     def cite(self, placed: PlacedUnit, *, inferred: bool = False) -> AnchorRecord:
-        """The record of a unit as it is now."""
+        """Build an anchor record for the current version of a symbol."""
         return AnchorRecord(
             workspace=self.workspace.record.name,
             path=placed.path,
@@ -72,38 +72,38 @@ class UnitReader:
         )
 
     def read_body(self, placed: PlacedUnit) -> str:
-        """The text of a unit, without its indentation."""
+        """Return a symbol's source text, dedented."""
         return _cut_body(self._read_source(placed.path), placed.unit)
 
     def is_secret(self, path: str) -> bool:
-        """Whether a file of the tree is a secrets file, by its name or its content."""
+        """Check whether a file holds secrets, judging by its name or content."""
         return is_secret_file(path) or is_secret_file(path, self._read_source(path))
 
     def list_units_at(self, path: str, blob: str) -> list[Unit]:
-        """Like `list_units`, for an earlier version of the file."""
+        """List the symbols of an earlier version of a file, in the same way as `list_units`."""
         return self.list_former_units(path, blob) or [_make_file_unit(blob)]
 
     def has_left(self, record: AnchorRecord) -> bool:
-        """Whether the cited file no longer has a unit of the cited name."""
+        """Check whether the cited file no longer has a symbol with the cited name."""
         entry = self.tree.files.get(record.path)
         if entry and entry.blob == record.blob:
             return False
         return all(unit.qualified_name != record.name for unit in self.list_units(record.path))
 
     def read_cited_body(self, record: AnchorRecord) -> str | None:
-        """The text that a record cites; None if neither git nor the kept versions have it."""
+        """Return the text that a record cites, or None if it is in neither git nor the saved file versions."""
         cited = self.find_cited(record)
         return self.read_former_body(*cited) if cited else None
 
     def read_former_body(self, blob: str, unit: Unit) -> str | None:
-        """The text of a unit in an earlier version of its file, if that is on this machine."""
+        """Return a symbol's text in an earlier version of its file, if that version is on this machine."""
         with suppress(TooLarge, Unavailable):
             if (content := self._read_blob(blob)) is not None:
                 return _cut_body(normalize_source(content), unit)
         return None
 
     def _find_cited(self, record: AnchorRecord) -> tuple[str, Unit] | None:
-        """A blob that has the cited text, and the unit in it."""
+        """Find a blob that contains the cited text. Return the blob and the symbol."""
         with suppress(TooLarge, Unavailable):
             for blob in self._list_blobs(record):
                 if self._read_blob(blob) is None:
@@ -114,29 +114,28 @@ class UnitReader:
         return None
 
     def has_commit(self, commit: str | None) -> bool:
-        """Whether the repository has this commit."""
         git, key = self.workspace.trees.git, ("has commit", commit)
         if key not in self.view.memo:
             self.view.memo[key] = bool(git and commit and git.find_commit(commit))
         return bool(self.view.memo[key])
 
     def list_cited_files(self, record: AnchorRecord) -> dict[str, FileEntry]:
-        """The files of the commit at which a record was made; none if that is not known here."""
+        """List the files of the commit at which a record was created, or nothing if that commit is unknown here."""
         return self.workspace.trees.open_commit(record.commit).files if self.has_commit(record.commit) else {}
 
     def _open_commit(self, commit: str) -> "UnitReader":
-        """A view from the workspace would be indexed in the background, and take the place of a warm one."""
+        """Open a commit without `Workspace.view`, which would index it in the background and evict a cached view."""
         workspace, tree = self.workspace, Tree(commit, "commit", "commit", self.tree.read_blob)
         tree.head = GitHead(None, commit)
         tree.replace_files(workspace.trees.open_commit(commit).files)
         return UnitReader(OpenedTree(workspace, IndexedTree(workspace.record.name, tree, workspace.indexer), ""))
 
     def _list_blobs(self, record: AnchorRecord) -> Iterator[str]:
-        """The cited version of the file. It may never have been committed, so the committed ones follow."""
-        # A record can come from an import, so it may name the blob of any other file.
+        """Yield the cited version of the file, then recent committed versions, in case it was never committed."""
+        # An imported record could name the blob of any other file, so check that the blob belongs to this path.
         committed = self.list_cited_files(record).get(record.path)
-        is_kept = rows.has_version(self.workspace.work_db, record.path, record.blob)
-        if is_kept or (committed and committed.blob == record.blob):
+        is_saved = rows.has_version(self.workspace.work_db, record.path, record.blob)
+        if is_saved or (committed and committed.blob == record.blob):
             yield record.blob
         if (git := self.workspace.trees.git) and (head := self.tree.head.commit):
             commits = git.run("rev-list", f"-{_SEARCHED_COMMITS_MAX}", head, "--", f":(literal){record.path}")

@@ -1,4 +1,4 @@
-"""The search for a unit that is no longer where a fact cited it."""
+"""The search for a cited symbol that was renamed or moved."""
 
 import posixpath
 import re
@@ -15,24 +15,24 @@ from cortex.code.answers.inquiry import is_anonymous
 from cortex.code.index.terms import split_words
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, Unit
 
-# A score is the similarity of two bodies, from 0 to 1, plus a bonus for each part of the address that stayed.
+# A score is the similarity of two bodies, from 0 to 1, plus a bonus for each unchanged part of the address.
 SCORE_MIN = 0.65
-# Needed instead if the history says that the unit was deleted. Its copy may have come in another commit.
+# The minimum score if history shows that the symbol was deleted. Another commit may still have added a copy.
 SCORE_AFTER_DELETION = 0.95
-# A unit of the same name with this score ends the search.
+# A symbol with the same name and at least this score ends the search.
 SCORE_CERTAIN = 1.1
 SAME_QUALIFIED_NAME = 0.35
-# In proportion to the words that the two names share.
+# This bonus is scaled by the share of words that the two names have in common.
 SAME_NAME = 0.1
 SAME_FILE_NAME = 0.1
 SAME_FOLDERS = 0.05
-# Taken off for a member in another file while its class is still in place: such a member was most often deleted.
-LEFT_ITS_CLASS = 0.3
-# That doubt shrinks to nothing as the bodies share this many different pairs of tokens, which is no coincidence.
+# The penalty for a member found in another file while its class has not moved. Such a member was usually deleted.
+LEFT_CLASS_PENALTY = 0.3
+# The penalty falls to zero when the bodies share this many distinct token pairs, which is unlikely to be chance.
 CONVINCING_PAIRS = 120
-# With less of a lead over the second candidate, choosing the first would be a guess.
+# The best candidate must beat the second by this margin. Otherwise the match is ambiguous.
 LEAD_MIN = 0.01
-# Shorter bodies, such as `pass` or `= 0`, are alike by chance.
+# Shorter bodies, such as `pass` or `= 0`, are often similar by chance.
 TOKEN_PAIRS_MIN = 8
 
 _COMPARED_FILES_MAX = 12
@@ -44,7 +44,7 @@ _WORD = re.compile(r"[^\W\d]\w{2,}")
 
 
 class SuccessorSearch:
-    """Compares one cited unit with those of a tree. `body` is its text, if that is known."""
+    """A search for one cited symbol among those of a tree. `body` is the cited text, if known."""
 
     def __init__(self, reader: UnitReader, record: AnchorRecord, body: str | None, *, is_indexed: bool = True) -> None:
         self._is_indexed = is_indexed
@@ -62,17 +62,17 @@ class SuccessorSearch:
         return {path for path, entry in self._reader.tree.files.items() if self._former_files.get(path) != entry}
 
     def find(self, score_min: float = SCORE_MIN) -> PlacedUnit | None:
-        """The one new unit that is clearly the cited one, renamed or moved."""
+        """Find the one new symbol that is clearly the cited one after a rename or move."""
         return self.find_moved() or self._follow_class(score_min) or self._choose(self._list_candidates(), score_min)
 
     def find_moved(self) -> PlacedUnit | None:
-        """The quick case: the index has it under the same name in another file."""
+        """Look up the same qualified name in other files of the index. This is the fast path."""
         named = self._reader.view.units_named(self._name) if self._name and self._is_indexed else ()
-        namesakes = (PlacedUnit(path, unit) for path, unit in named if unit.qualified_name == self._record.name)
-        return self._choose(namesakes, SCORE_CERTAIN)
+        same_name = (PlacedUnit(path, unit) for path, unit in named if unit.qualified_name == self._record.name)
+        return self._choose(same_name, SCORE_CERTAIN)
 
     def _follow_class(self, score_min: float) -> PlacedUnit | None:
-        """A member goes where its class went, however short or changed it is."""
+        """Find a member by finding its class, which works even if the member is short or has changed."""
         reader, record = self._reader, self._record
         if not self._owner or self._class_remains:
             return None
@@ -88,30 +88,35 @@ class SuccessorSearch:
         return max(members, key=self._score, default=None)
 
     def _list_members(self, path: str, owner: str) -> list[PlacedUnit]:
-        """The members of a class, or without one of the file, that have the cited unit's name."""
+        """List the members of `owner` that have the cited name. An empty `owner` means the file's top level."""
         name = f"{owner}.{self._name}" if owner else self._name
         return [PlacedUnit(path, unit) for unit in self._reader.list_units(path) if unit.qualified_name == name]
 
-    def _is_beside_namesake(self, placed: PlacedUnit) -> bool:
-        """A class or file that has a `close` did not rename the cited `close` to something else."""
+    def _has_sibling_with_cited_name(self, placed: PlacedUnit) -> bool:
+        """Check whether the candidate's class or file has another member with the cited name.
+
+        If a class has a `close`, none of its other members can be the cited `close` under a new name.
+        """
         owner, _, name = placed.unit.qualified_name.rpartition(".")
         return bool(self._owner and name != self._name and self._list_members(placed.path, owner))
 
     def _choose(self, candidates: Iterable[PlacedUnit], score_min: float) -> PlacedUnit | None:
         scored = ((self._score(placed), placed) for placed in candidates if self._is_new(placed))
-        fitting = [
-            (score, placed) for score, placed in scored if score >= score_min and not self._is_beside_namesake(placed)
+        eligible = [
+            (score, placed)
+            for score, placed in scored
+            if score >= score_min and not self._has_sibling_with_cited_name(placed)
         ]
-        if not fitting:
+        if not eligible:
             return None
-        fitting.sort(key=lambda one: -one[0])
-        leading = [placed for score, placed in fitting if score > fitting[0][0] - LEAD_MIN]
-        # A body that was wrapped in an inner function fits that and the outer one equally well.
-        rivals = [placed for placed in leading if not any(_encloses(other, placed) for other in leading)]
-        return rivals[0] if len({(path, unit.qualified_name) for path, unit in rivals}) == 1 else None
+        eligible.sort(key=lambda one: -one[0])
+        leading = [placed for score, placed in eligible if score > eligible[0][0] - LEAD_MIN]
+        # If a body was wrapped in an inner function, the inner and outer functions match equally well.
+        outermost = [placed for placed in leading if not any(_encloses(other, placed) for other in leading)]
+        return outermost[0] if len({(path, unit.qualified_name) for path, unit in outermost}) == 1 else None
 
     def _list_candidates(self) -> Iterator[PlacedUnit]:
-        """From every changed file the units with the same hash or a similar name; from the likeliest files all."""
+        """Yield symbols with the same hash or a similar name from changed files, and all from the likeliest files."""
         record, changed = self._record, self.changed_paths
         likeliest = {record.path, *self._rank_files(changed)} if self._is_indexed else changed
         families = (CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, {record.kind})
@@ -134,7 +139,7 @@ class SuccessorSearch:
         return larger <= _SIZE_RATIO_MAX * smaller and not is_anonymous(unit)
 
     def _rank_files(self, changed: set[str]) -> list[str]:
-        """The changed files that mention most of the body's rare words."""
+        """Return the changed files that contain the most of the cited body's rare words."""
         weights = {path: float(self._has_same_file_name(path)) for path in changed}
         words = sorted(set(_WORD.findall(self._body or "")), key=lambda word: (-len(word), word))
         for word in words[:_SEARCHED_WORDS_MAX]:
@@ -152,32 +157,32 @@ class SuccessorSearch:
         if pairs.total() < TOKEN_PAIRS_MIN and not (keeps_name or (is_identical and path == record.path)):
             return 0.0
         left_its_class = self._class_remains and path != record.path and not keeps_name
-        doubt = max(0.0, 1 - (len(self._pairs & pairs) / CONVINCING_PAIRS) ** 2)
+        penalty_weight = max(0.0, 1 - (len(self._pairs & pairs) / CONVINCING_PAIRS) ** 2)
         return (
             (1.0 if is_identical else measure_similarity(self._pairs, pairs))
             + SAME_QUALIFIED_NAME * keeps_name
             + SAME_NAME * self._compare_name(unit)
             + SAME_FILE_NAME * self._has_same_file_name(path)
-            - LEFT_ITS_CLASS * left_its_class * doubt
+            - LEFT_CLASS_PENALTY * left_its_class * penalty_weight
             + SAME_FOLDERS * measure_similarity(Counter(path.split("/")), Counter(record.path.split("/")))
         )
 
     @cached_property
     def _removed_by_name(self) -> dict[str, str]:
-        """The paths that the tree no longer has, by file name: where a new file of that name probably came from."""
+        """The paths of removed files, by file name. A new file with that name was probably moved from there."""
         return {
             posixpath.basename(path): path
             for path in sorted(self._former_files.keys() - self._reader.tree.files.keys())
         }
 
     def _has_same_file_name(self, path: str) -> bool:
-        """While the cited file exists, others of its name, such as every `views.py`, are unrelated."""
+        """Compare file names, but only once the cited file is gone. Until then, another `views.py` is unrelated."""
         if self._record.path in self._reader.tree.files:
             return path == self._record.path
         return posixpath.basename(path) == posixpath.basename(self._record.path)
 
     def _is_new(self, placed: PlacedUnit) -> bool:
-        """False for a look-alike that already stood beside the cited unit, also if their file has moved since."""
+        """Return False for a symbol that already existed when the record was created, even if its file has moved."""
         record, reader, (path, unit) = self._record, self._reader, placed
         if not record.name:
             return path not in self._former_files
@@ -198,11 +203,11 @@ def _encloses(outer: PlacedUnit, inner: PlacedUnit) -> bool:
 
 
 def pair_tokens(body: str, name: str) -> Counter[str]:
-    """The pairs of adjacent tokens in a body. The unit's own name and the style of quotes do not count."""
+    """Count the pairs of adjacent tokens in a body, ignoring the symbol's own name and the quote style."""
     tokens = (token for token in _TOKEN.findall(body.replace("'", '"')) if token != name)
     return Counter(map(" ".join, pairwise(tokens)))
 
 
-def measure_similarity(one: Counter[str], other: Counter[str]) -> float:
-    """Dice's coefficient."""
-    return 2 * (one & other).total() / (one.total() + other.total() or 1)
+def measure_similarity(first: Counter[str], second: Counter[str]) -> float:
+    """Return the Dice coefficient of two multisets."""
+    return 2 * (first & second).total() / (first.total() + second.total() or 1)

@@ -1,7 +1,8 @@
-"""A syntax tree without comments and without the choices that formatters make.
+"""Shapes: syntax trees normalized to ignore comments and formatting.
 
-The tree itself carries the layout that has a meaning: Python's indentation, and line ends that end statements. Any
-node without a rule here is compared token by token, so an unknown construct can only look changed, never unchanged.
+Meaningful layout, such as Python's indentation and newlines that end statements, is already part of the tree's
+structure. Nodes without a rule here are compared token by token. An unknown construct may therefore be wrongly reported
+as changed, but never as unchanged.
 """
 
 import re
@@ -25,17 +26,17 @@ _QUOTED_SPECIALS = {"ruby": r"#[{@$]", "php": r"\$", "shell": r"[$`]", "yaml": r
 
 _FOR_HEADERS = frozenset({"for_statement", "for_clause", "c_style_for_statement"})
 _STATEMENT_LISTS = frozenset({"program", "statement_block", "switch_case", "switch_default", "block", "statement_list"})
-# Nodes whose own brackets and separators say nothing that the tree does not.
+# Nodes whose brackets and separators can be dropped, because the tree already shows the structure.
 _BARE_LISTS = frozenset({"import_from_statement", "with_clause", "object_type", "interface_body", "match_arm"})
 _PYTHON_TUPLES = frozenset({"tuple", "expression_list", "tuple_pattern", "pattern_list"})
 # A comma after a single element makes a tuple.
 _MAYBE_TUPLES = frozenset({"subscript", "tuple_type", "tuple_pattern", "token_tree", "type_parameter"})
-# Lists whose last comma counts: Ruby's `a, = b` unpacks, and C#'s `int[,]` has two dimensions.
+# Lists in which a trailing comma matters: Ruby's `a, = b` unpacks, and C#'s `int[,]` has two dimensions.
 _COUNTED_COMMAS = {
     "ruby": ("left_assignment_list", "block_parameters"),
     "csharp": ("array_rank_specifier", "type_argument_list"),
 }
-# Text with spaces that count, though the grammar does not call it a string.
+# Nodes in which spaces matter, although the grammar does not treat them as strings.
 _VERBATIM = frozenset(
     {("shell", "expansion"), ("typescript", "template_literal_type"), ("tsx", "template_literal_type")}
 )
@@ -55,7 +56,7 @@ _LINE_BREAK = re.compile(r"[ \t]*\n\s*")
 
 
 def read_shape(source: bytes, language: str, root: Node, span: tuple[int, int], name_start: int = -1) -> Shape:
-    """The shape of a range of bytes, without the token at `name_start`. Raises RecursionError."""
+    """Return the shape of a byte range, without the token at `name_start`. May raise RecursionError."""
     node = root if span == (0, len(source)) else root.descendant_for_byte_range(*span)
     return _ShapeReader(source, language, span, name_start).read(node or root) or ""
 
@@ -66,7 +67,7 @@ class _ShapeReader:
         self._start, self._end = span
 
     def read(self, node: Node, parent: str = "") -> "Shape | None":
-        """None for a node that does not count."""
+        """Return a node's shape, or None if the node is ignored."""
         kind = node.type
         if node.is_named and kind.endswith(("comment", "preproc_region", "preproc_endregion")):
             return text.rstrip() if _DIRECTIVE.match(text := self._read_text(node)) else None
@@ -93,7 +94,7 @@ class _ShapeReader:
         return self._source[max(start, self._start) : min(end, self._end)].decode(errors="replace")
 
     def _read_parts(self, node: Node) -> Iterator[Shape]:
-        """The children, and the text between them: some grammars give it no node."""
+        """Yield the shapes of the children and the text between them, for which some grammars have no node."""
         position, kind = node.start_byte, node.type
         for child in node.children:
             if gap := self._read_gap(position, child.start_byte):
@@ -161,7 +162,7 @@ class _ShapeReader:
         return [">" if part == "/>" else part for part in parts] if language == "html" else parts
 
     def _read_special(self, node: Node, parent: str) -> "Shape | None":
-        """The shape of a node with a rule of its own; an empty text leaves the node out."""
+        """Return the shape of a node that has a special rule, "" to drop the node, or None if no rule applies."""
         kind, language = node.type, self._language
         if language == "python":
             return "" if kind == "expression_statement" and self._is_docstring(node) else None
@@ -181,7 +182,7 @@ class _ShapeReader:
         return None
 
     def _is_docstring(self, node: Node) -> bool:
-        """Any string that is a statement of its own has no effect, unless it interpolates."""
+        """Check whether a statement is a lone string without interpolation, which has no effect."""
         string = node.children[0]
         is_alone = node.child_count == 1 and string.type == "string"
         return is_alone and all(child.type != "interpolation" for child in string.children)
@@ -205,7 +206,7 @@ class _ShapeReader:
         return None
 
     def _read_string(self, node: Node, parent: str) -> Shape:
-        """`["string", prefix, text]` if the choice of quotes does not matter; else the literal as it is written."""
+        """Return `["string", prefix, text]` if the quote style does not matter, or else the literal as written."""
         language, text = self._language, self._read_text(node)
         if language == "python" and node.child_count > 1:
             opening, closing = node.children[0], node.children[-1]
@@ -236,12 +237,12 @@ class _ShapeReader:
         return ["literal", text]
 
     def _read_pieces(self, node: Node, start: int, end: int, *, is_raw: bool) -> Iterator[Shape]:
-        """Text and interpolated code in turn, with text first and last."""
+        """Yield literal text and interpolated code alternately, starting and ending with text."""
         normalize = str if is_raw else _normalize_escapes
         for child in node.children:
             if child.type in _INTERPOLATIONS:
                 yield normalize(self._cut(start, child.start_byte))
-                # Python prints `{x = }` as it is written, and spaces in a format have a meaning.
+                # Python prints `{x = }` exactly as written, and spaces in a format specifier are significant.
                 is_literal = any(part.type in ("=", "format_specifier") for part in child.children)
                 yield ["literal", self._read_text(child)] if is_literal else self.read(child) or ""
                 start = child.end_byte
@@ -262,14 +263,14 @@ def _normalize_escapes(text: str) -> str:
 
 
 def _normalize_number(text: str, *, keeps_point: bool) -> str:
-    """`.50` is `0.5`. Unless the language `keeps_point`, `1.0` is also `1`."""
+    """Normalize a number, so that `.50` becomes `0.5`. Unless `keeps_point` is set, `1.0` also becomes `1`."""
     text = text.lower()
     if not text.startswith(("0x", "#")):
         text = text.replace("e+", "e")
     if not (decimal := _DECIMAL.fullmatch(text)):
         return text
-    sign, whole, fraction, suffix = decimal.groups()
-    return f"{sign}{whole or 0}{'.' * bool(fraction or keeps_point)}{fraction}{suffix}"
+    sign, integer, fraction, suffix = decimal.groups()
+    return f"{sign}{integer or 0}{'.' * bool(fraction or keeps_point)}{fraction}{suffix}"
 
 
 def _fold_line_break(match: re.Match[str]) -> str:
@@ -277,7 +278,7 @@ def _fold_line_break(match: re.Match[str]) -> str:
 
 
 def _join_strings(parts: list[Shape]) -> list[Shape]:
-    """Python's adjacent literals as one."""
+    """Join Python's adjacent string literals."""
     joined: list[Shape] = []
     for part in parts:
         last = joined[-1] if joined else ""
@@ -289,7 +290,7 @@ def _join_strings(parts: list[Shape]) -> list[Shape]:
 
 
 def _join_jsx_text(parts: list[Shape]) -> list[Shape]:
-    """The text between tags as it is rendered: a line break next to a tag is nothing, and `{" "}` is a space."""
+    """Normalize text between tags as JSX renders it: drop line breaks next to tags, and read `{" "}` as a space."""
     joined: list[Shape] = []
     for part in parts:
         if part == ["jsx_expression", "{", ["string", "", " "], "}"]:
@@ -310,7 +311,7 @@ def _sort_names(parts: list[Shape]) -> list[Shape]:
 
 
 def _sort_uses(parts: list[Shape]) -> list[Shape]:
-    """Rust's `use` declarations after the other items. One that follows an attribute stays with it."""
+    """Sort Rust's `use` declarations and move them to the end, except those that follow an attribute."""
     uses = [
         one for before, one in pairwise(["-", *parts]) if one[0] == "use_declaration" and before[0] != "attribute_item"
     ]

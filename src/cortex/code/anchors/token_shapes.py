@@ -1,4 +1,4 @@
-"""The tokens of the languages whose grammars lose too much: C and C++ with their macros, SQL's dialects, Markdown."""
+"""Tokenizers for languages whose syntax trees are unreliable: C and C++ (macros), SQL (dialects) and Markdown."""
 
 import re
 import textwrap
@@ -37,7 +37,7 @@ _MARKDOWN_TOKEN = re.compile(
 
 
 def list_c_tokens(text: str) -> list[str]:
-    """A line end counts after a preprocessor directive, and a space between a macro's name and a parenthesis."""
+    """Tokenize C or C++. Whitespace matters only at the end of a directive and between a macro's name and `(`."""
     tokens: list[str] = []
     in_directive = False
     for match in _C_TOKEN.finditer(f"{text}\n"):
@@ -56,7 +56,7 @@ def list_c_tokens(text: str) -> list[str]:
 
 
 def list_sql_tokens(text: str) -> list[str]:
-    """The case of unquoted words does not count. The quoted body of a routine is code."""
+    """Tokenize SQL, lowercasing unquoted words. The quoted body of a routine is tokenized as code."""
 
     def read(text: str) -> Iterator[str]:
         for match in _SQL_TOKEN.finditer(text):
@@ -70,7 +70,7 @@ def list_sql_tokens(text: str) -> list[str]:
 
 
 def list_markdown_tokens(text: str) -> list[str]:
-    """Words and marks, without line breaks and the style of bullets, emphasis and tables. Code stays as it is."""
+    """Tokenize Markdown, ignoring line breaks and the style of bullets, emphasis and tables. Code is unchanged."""
     tokens, indents = [], [-1]
     for match in _MARKDOWN_TOKEN.finditer(text):
         if match["code"]:

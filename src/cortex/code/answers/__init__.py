@@ -1,1 +1,1 @@
-"""Answers about the code of one tree: definitions, callers, impact, structure, and what hooks report."""
+"""Queries about the code in one tree, such as definitions, callers, impact and structure, and their results."""

@@ -1,4 +1,4 @@
-"""Shortening an answer to a budget so that it stays true: it counts what is left out and says where source goes on."""
+"""Shortening a result to a token budget, while counting omitted items and noting the line at which source was cut."""
 
 from bisect import bisect_left
 from collections.abc import Callable
@@ -15,27 +15,27 @@ from cortex.code.answers.text import format_uncut
 
 A = TypeVar("A", bound=CodeAnswer)
 
-# No budget has room for more items in one list.
+# No budget is large enough for a list with more items than this.
 _ITEMS_MAX = 2**15
-# The most characters that one token stands for.
+# The assumed maximum number of characters per token.
 _TOKEN_CHARS_MAX = 5
 
 
 def fit_listing(listing: UnitListing, max_tokens: int) -> UnitListing:
-    """As much of a listing as fits into `max_tokens` as text."""
+    """Shorten a listing until its text fits in `max_tokens`."""
 
-    def fits(answer: UnitListing) -> bool:
+    def is_within_budget(answer: UnitListing) -> bool:
         chars_max = max_tokens * _TOKEN_CHARS_MAX
         if sum(len(unit.source or "") for unit in answer.units) > chars_max:
             return False
         text = "\n".join(format_uncut(answer))
         return len(text) <= chars_max and token_count.count(text) < max_tokens
 
-    return shorten_answer(listing, fits)
+    return shorten_answer(listing, is_within_budget)
 
 
 def shorten_answer(answer: A, fits: Callable[[A], bool]) -> A:
-    """As much of the answer as fits, and at least one item of each list. Naming all units comes before their text."""
+    """Shorten a result until it fits, keeping at least one item per list. Source is cut before symbols are dropped."""
     if fits(answer):
         return answer
     bare = _shorten_texts(answer, 0)
@@ -45,12 +45,12 @@ def shorten_answer(answer: A, fits: Callable[[A], bool]) -> A:
     return _shorten_texts(answer, _find_largest(longest, lambda chars: fits(_shorten_texts(answer, chars))))
 
 
-def _find_largest(most: int, fits: Callable[[int], bool]) -> int:
-    """The largest number up to `most` that fits, or 0. Small numbers are tried first, since they are cheap to try."""
+def _find_largest(maximum: int, fits: Callable[[int], bool]) -> int:
+    """Return the largest number up to `maximum` that fits, or 0. Small numbers are cheaper, so try them first."""
     bound = 1
-    while bound < most and fits(bound):
+    while bound < maximum and fits(bound):
         bound *= 4
-    return bisect_left(range(1, min(bound, most) + 1), 1, key=lambda number: not fits(number))
+    return bisect_left(range(1, min(bound, maximum) + 1), 1, key=lambda number: not fits(number))
 
 
 def _shorten_lists(answer: A, count: int) -> A:
@@ -83,7 +83,7 @@ def _shorten_texts(answer: A, chars: int) -> A:
 
 
 def _shorten_unit(unit: UnitDetails, chars: int) -> UnitDetails:
-    """The unit with at most `chars` characters of docstring and of source, the latter in whole lines."""
+    """Cut a symbol's docstring and source to at most `chars` characters each. Source is cut at a line break."""
     unit = replace(unit, docstring=abridge(unit.docstring, chars))
     if unit.source is None or unit.source_line is None or len(unit.source) <= chars:
         return unit

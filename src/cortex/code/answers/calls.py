@@ -22,15 +22,17 @@ from cortex.code.answers.unused import find_exemption
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, UnitId
 
-# With more matches, the same possible callers would fill the answer many times over.
+# With more matches than this, each possible caller is listed only once, to avoid filling the result with repeats.
 _SEPARATE_MATCHES_MAX = 5
-# More possible callers than this are not looked for again for each of those matches.
+# If a match has more possible callers than this, they are not searched for again for similar matches.
 _REPEATED_GUESSES_MAX = 100
-_SHARED_GUESSES_NOTE = "A use that is possible for several matches is listed under the first. Name one for its own."
+_SHARED_GUESSES_NOTE = (
+    "A use that could refer to several matches is listed only under the first. Name one match to see all its uses."
+)
 
 
 def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallReport:
-    """Answer in the question's mode."""
+    """Find callers, callees, references, impact or tests, depending on the query's mode."""
     name, depth, limit = question.name, question.depth, question.limit
     if question.mode == "impact":
         depth = depth or questions.IMPACT_DEPTH
@@ -46,7 +48,7 @@ def find_callers(inquiry: Inquiry, question: questions.FindCallers) -> CallRepor
 
 
 def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallReport:
-    """What the units call, in the tree and outside it."""
+    """Find the functions that the symbols call, both inside and outside the tree."""
     units = find_code_units(inquiry, question.name)
     first: list[UnitStep] = []
     outside: list[OutsideName] = []
@@ -68,7 +70,6 @@ def find_callees(inquiry: Inquiry, question: questions.FindCallees) -> CallRepor
 
 
 def find_references(inquiry: Inquiry, question: questions.FindReferences) -> CallReport:
-    """Every use of the units."""
     units = find_code_units(inquiry, question.name)
     calls, uses = _list_uses(inquiry, units)
     references = report_steps(inquiry, calls + uses, question.limit, code=True)
@@ -76,20 +77,20 @@ def find_references(inquiry: Inquiry, question: questions.FindReferences) -> Cal
 
 
 def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeHierarchy:
-    """Bases and subtypes, or overridden and overriding methods. A file stands for its types."""
+    """Find base types and subtypes, or overridden and overriding methods. For a file, use the types that it defines."""
     resolver, units = inquiry.resolver, find_code_units(inquiry, question.name)
     outside: dict[UnitId, list[OutsideName]] = {}
 
     def is_type(unit: UnitId) -> bool:
         return inquiry.get_unit(unit).kind in TYPE_KINDS
 
-    def go_up(unit: UnitId) -> list[UnitStep]:
+    def list_bases(unit: UnitId) -> list[UnitStep]:
         edges = inquiry.ask(resolver.bases if is_type(unit) else resolver.overrides, unit)
         if unit not in outside:
             outside[unit] = report_outside(inquiry, inquiry.locate(unit).address, edges)
         return step_forward(inquiry, unit, edges)
 
-    def go_down(unit: UnitId) -> list[UnitStep]:
+    def list_subtypes(unit: UnitId) -> list[UnitStep]:
         return step_back(
             inquiry, unit, inquiry.ask(resolver.subclasses if is_type(unit) else resolver.overriders, unit)
         )
@@ -98,7 +99,7 @@ def show_hierarchy(inquiry: Inquiry, question: questions.ShowHierarchy) -> TypeH
     units = list(filter(is_type, [*units, *members])) or units
     bases, subtypes = (
         walk_steps(inquiry, [step for unit in units for step in follow(unit)], follow, question.depth)
-        for follow in (go_up, go_down)
+        for follow in (list_bases, list_subtypes)
     )
     return inquiry.answer(
         TypeHierarchy,
@@ -130,7 +131,7 @@ def _report_callers(inquiry: Inquiry, units: list[UnitId], depth: int, limit: in
 
 
 def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep], list[UnitStep]]:
-    """The calls of the units, and their other uses. Those of files are the uses of their content by other files."""
+    """Return the calls of the symbols, and their other uses. For a file, return uses of its symbols by other files."""
     resolver, files = inquiry.resolver, {unit.path for unit in units if unit.ordinal == MODULE_UNIT}
     calls: list[UnitStep] = []
     uses: list[UnitStep] = []
@@ -140,23 +141,23 @@ def _list_uses(inquiry: Inquiry, units: Sequence[UnitId]) -> tuple[list[UnitStep
         if unit.ordinal == MODULE_UNIT:
             uses += step_back(inquiry, unit, inquiry.ask(resolver.importers, unit.path))
             continue
-        likeness = inquiry.get_unit(unit).name, inquiry.get_unit(unit).kind, inquiry.view.language(unit.path)
-        guesses = likeness not in common
+        similarity_key = inquiry.get_unit(unit).name, inquiry.get_unit(unit).kind, inquiry.view.language(unit.path)
+        guesses = similarity_key not in common
         edges = inquiry.ask(resolver.callers, unit, guesses=guesses)
         sites = {(edge.source.path, edge.line) for edge in edges}
         references = inquiry.ask(resolver.references, unit, guesses=guesses)
         others = [edge for edge in references if (edge.source.path, edge.line) not in sites]
-        found = [*edges, *others]
-        if guesses and not found and not files:
+        all_edges = [*edges, *others]
+        if guesses and not all_edges and not files:
             note_mentions(inquiry, unit)
         if len(units) > _SEPARATE_MATCHES_MAX and not files:
-            found = _drop_repeated_guesses(inquiry, found, guessed)
+            all_edges = _drop_repeated_guesses(inquiry, all_edges, guessed)
             if sum(edge.certainty == "possible" for edge in edges) > _REPEATED_GUESSES_MAX:
-                common.add(likeness)
+                common.add(similarity_key)
                 inquiry.notes.append(_SHARED_GUESSES_NOTE)
-        is_call = {edge: edge.kind == "call" or (edge.source.path, edge.line) in sites for edge in found}
-        calls += step_back(inquiry, unit, (edge for edge in found if is_call[edge]))
-        uses += step_back(inquiry, unit, (edge for edge in found if not is_call[edge]))
+        is_call = {edge: edge.kind == "call" or (edge.source.path, edge.line) in sites for edge in all_edges}
+        calls += step_back(inquiry, unit, (edge for edge in all_edges if is_call[edge]))
+        uses += step_back(inquiry, unit, (edge for edge in all_edges if not is_call[edge]))
     return [step for step in calls if step.site not in files], [step for step in uses if step.site not in files]
 
 

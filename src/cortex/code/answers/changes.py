@@ -1,4 +1,4 @@
-"""Which units differ between two versions of a file, and who still uses those that were removed."""
+"""Finding the symbols that differ between two versions of a file, and remaining uses of removed symbols."""
 
 import posixpath
 import re
@@ -19,31 +19,30 @@ from cortex.code.trees.tree import Tree
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
 
 _COMMENT = re.compile(r"\s*(//|/\*|\*/|[#*]( |$))")
-# One line, or several if it opens a bracket.
+# An import is one line, or several if it opens a bracket.
 _IMPORT = re.compile(r"^[ \t]*(?:import|from|use|using|#include)\b[^\n({]*(?:[({][^(){}]*)?.*", re.MULTILINE)
 
 
 class UnitChange(NamedTuple):
-    """A unit that differs. `id` and `unit` are those of the new version, or of the old one if it was removed."""
+    """A changed symbol. `id` and `unit` refer to the new version, or to the old one if the symbol was removed."""
 
     id: UnitId
     unit: Unit
     kind: ChangeKind
 
     def describe(self) -> ChangedUnit:
-        """The change as answers show it."""
         return ChangedUnit(**asdict(locate_unit(self.id.path, self.unit)), change=self.kind)
 
 
 def compare_units(path: str, old: Sequence[Unit], new: Sequence[Unit]) -> list[UnitChange]:
-    """The named units that differ between two versions of a file, matched by qualified name.
+    """List the named symbols that differ between two versions of a file, matched by qualified name.
 
-    A class or file is not listed for its body if a change of one of its members explains the difference.
+    A class or file is not listed as changed if a change to one of its members explains the difference.
     """
     before, after = _group_by_name(old), _group_by_name(new)
     changes = []
     for name in {**after, **before}:
-        # Overloads share a name. Identical ones pair up first, the rest in their order.
+        # Overloads share a name. Pair identical ones first, then the rest in source order.
         same = {old[ordinal].body_hash for ordinal in before[name]} & {new[one].body_hash for one in after[name]}
         gone = [ordinal for ordinal in before[name] if old[ordinal].body_hash not in same]
         for ordinal in after[name]:
@@ -51,23 +50,25 @@ def compare_units(path: str, old: Sequence[Unit], new: Sequence[Unit]) -> list[U
                 kind = _classify_change(old[gone.pop(0)], new[ordinal]) if gone else "added"
                 changes.append(UnitChange(UnitId(path, ordinal), new[ordinal], kind))
         changes += [UnitChange(UnitId(path, ordinal), old[ordinal], "removed") for ordinal in gone]
-    explained = {name for one in changes for name in _name_containers(old if one.kind == "removed" else new, one.unit)}
+    explained = {
+        name for one in changes for name in _list_container_names(old if one.kind == "removed" else new, one.unit)
+    }
     return [change for change in changes if change.kind != "body" or change.unit.qualified_name not in explained]
 
 
 def list_unit_changes(inquiry: Inquiry, tree: Tree, path: str, old_blob: str | None) -> list[UnitChange]:
-    """What a file of any tree of the workspace changed since it had `old_blob`."""
+    """List the symbols of a file that changed since `old_blob`. `tree` can be any tree of the workspace."""
     blobs = old_blob, tree.files[path].blob if path in tree.files else None
     old, new = (inquiry.workspace.units_of(tree, path, blob) if blob else [] for blob in blobs)
     if path in tree.files and not new:
-        return []  # it could not be parsed, which does not remove its units
+        return []  # the file could not be parsed, which does not mean that its symbols were removed
     return compare_units(path, old, new)
 
 
 def list_effective_changes(inquiry: Inquiry, path: str, old_blob: str | None) -> list[UnitChange]:
-    """As `list_unit_changes` for the inquiry's tree, with the file itself listed exactly if code between units differs.
+    """List a file's changed symbols, and the file itself only if its top-level code changed.
 
-    Comments and added imports do not count. A changed import does, also where a function changed too.
+    Comments and added imports are ignored. A changed import counts, even if a function changed too.
     """
     tree, units = inquiry.view.tree, inquiry.view.units(path)
     changes = list_unit_changes(inquiry, tree, path, old_blob)
@@ -84,7 +85,7 @@ def list_effective_changes(inquiry: Inquiry, path: str, old_blob: str | None) ->
 def find_dangling_uses(
     inquiry: Inquiry, changes: Sequence[UnitChange], old_blobs: Mapping[str, str | None]
 ) -> list[UnitStep]:
-    """The code that still uses removed units: what would resolve to them if their files were as before."""
+    """Find code that still uses removed symbols, by resolving names against the old versions of their files."""
     removed = [change for change in changes if change.kind == "removed"]
     if not removed:
         return []
@@ -92,16 +93,16 @@ def find_dangling_uses(
     resolver, steps = Resolver(former), []
     for change in inquiry.until_deadline(removed):
         name = change.unit.name
-        # The unit may have moved, or a base class may now supply it.
+        # A use is not dangling if the symbol has moved, or if a base class now provides it.
         repaired = {
             (edge.source.path, edge.line)
-            for namesake in (inquiry.find_named(name) if name else ())
-            for edge in list_use_edges(inquiry, inquiry.resolver, namesake)
+            for same_name_unit in (inquiry.find_named(name) if name else ())
+            for edge in list_use_edges(inquiry, inquiry.resolver, same_name_unit)
         }
         edges = [now for edge in list_use_edges(inquiry, resolver, change.id) for now in former.relocate(edge, name)]
         dangling = [edge for edge in edges if (edge.source.path, edge.line) not in repaired]
-        using = {edge.source.path for edge in dangling if edge.kind != "import"}
-        dangling = [edge for edge in dangling if edge.kind != "import" or edge.source.path not in using]
+        paths_with_uses = {edge.source.path for edge in dangling if edge.kind != "import"}
+        dangling = [edge for edge in dangling if edge.kind != "import" or edge.source.path not in paths_with_uses]
         steps += merge_edges(
             change.describe().address, ((inquiry.find_owner(edge.source, edge.line), edge) for edge in dangling)
         )
@@ -109,7 +110,7 @@ def find_dangling_uses(
 
 
 def list_use_edges(inquiry: Inquiry, resolver: Resolver, unit: UnitId) -> list[CodeEdge]:
-    """The calls and other uses of a unit, or the imports of a file."""
+    """List the calls and other uses of a symbol, or the imports of a file."""
     if unit.ordinal == MODULE_UNIT:
         return list(inquiry.ask(resolver.importers, unit.path))
     return [*inquiry.ask(resolver.callers, unit), *inquiry.ask(resolver.references, unit)]
@@ -119,7 +120,7 @@ def _group_by_name(units: Sequence[Unit]) -> defaultdict[str, list[int]]:
     groups = defaultdict(list)
     for ordinal, unit in enumerate(units):
         if not is_anonymous(unit):
-            # The numbers of lambdas shift when one is added above.
+            # Ignore lambda numbers, which shift when a lambda is added earlier in the file.
             groups[re.sub(r"<lambda\d+>", "", unit.qualified_name)].append(ordinal)
     return groups
 
@@ -129,7 +130,7 @@ def _classify_change(old: Unit, new: Unit) -> ChangeKind:
     return "signature" if before != after and new.kind in CALLABLE_KINDS | TYPE_KINDS else "body"
 
 
-def _name_containers(units: Sequence[Unit], unit: Unit) -> Iterator[str]:
+def _list_container_names(units: Sequence[Unit], unit: Unit) -> Iterator[str]:
     while unit.parent is not None:
         unit = units[unit.parent]
         if unit.kind not in CALLABLE_KINDS:
@@ -137,7 +138,7 @@ def _name_containers(units: Sequence[Unit], unit: Unit) -> Iterator[str]:
 
 
 class _TopLevel(NamedTuple):
-    """The code of a file outside its units: the words of its imports, and those of all else in their order."""
+    """A file's top-level code: the set of words in its imports, and all other words in order."""
 
     imported: set[str]
     statements: list[str]
@@ -151,14 +152,14 @@ def _read_top_level(units: Sequence[Unit], lines: Sequence[str]) -> _TopLevel:
 
 
 class _FormerTree:
-    """The resolver's view of the tree with some files put back to older blobs."""
+    """A `TreeView` in which some files are replaced by older versions."""
 
     def __init__(self, inquiry: Inquiry, blobs: Mapping[str, str]) -> None:
         self._inquiry, self._view, self._blobs = inquiry, inquiry.view, blobs
         self._folders = {folder for path in blobs for folder in paths.ancestors(path)}
 
     def relocate(self, edge: CodeEdge, name: str) -> Iterator[CodeEdge]:
-        """An edge to `name` as it is in the current tree: none if its source no longer has the name."""
+        """Map an edge to its position in the current tree. Yield nothing if its source no longer mentions `name`."""
         path, inquiry = edge.source.path, self._inquiry
         if path not in self._blobs:
             yield edge
@@ -190,7 +191,7 @@ class _FormerTree:
         return {*self._view.folders_named(name), *(one for one in self._folders if posixpath.basename(one) == name)}
 
     def files_mentioning(self, key: str) -> Collection[str]:
-        # Too many files do no harm: the resolver looks the key up in each form.
+        # Extra files are harmless, because the resolver checks each file for the key.
         return {*self._view.files_mentioning(key), *self._blobs}
 
     def form_key(self, path: str) -> Hashable | None:

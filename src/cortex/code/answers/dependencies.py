@@ -12,31 +12,31 @@ from cortex.code.answers.steps import report_outside
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.units import CALLABLE_KINDS, UnitId
 
-# In these languages a file uses the others of its package without importing them, and the resolver has no edge.
+# In these languages, files of one package use each other without imports, so there are no import edges.
 _SHARED_PACKAGES = {"go"}
 
 
 def list_dependencies(inquiry: Inquiry, question: ListDependencies) -> DependencyReport:
-    """The imports that cross the border of a file or folder. For the whole tree: all of its imports."""
+    """List the imports into and out of a file or folder. For the whole tree, list all imports."""
     files = sorted({unit.path for unit in find_code_units(inquiry, question.path)})
     name = files[0] if len(files) == 1 else question.path
     direct = [edge for path in inquiry.until_deadline(files) for edge in list_imports(inquiry, path)]
     if len(files) > 1 and files == find_code_files(inquiry, None):
-        needed, needing = _describe_edges(inquiry, direct, 1), []
+        dependencies, dependents = _describe_edges(inquiry, direct, 1), []
     else:
-        needed = _walk_files(inquiry, files, list_imports, question.depth)
-        needing = _walk_files(inquiry, files, list_importers, question.depth)
+        dependencies = _walk_files(inquiry, files, list_imports, question.depth)
+        dependents = _walk_files(inquiry, files, list_importers, question.depth)
     return inquiry.answer(
         DependencyReport,
         path=name,
-        dependencies=inquiry.cut(needed, question.limit),
-        dependents=inquiry.cut(needing, question.limit),
+        dependencies=inquiry.cut(dependencies, question.limit),
+        dependents=inquiry.cut(dependents, question.limit),
         outside=inquiry.cut(report_outside(inquiry, name, direct), question.limit),
     )
 
 
 def list_imports(inquiry: Inquiry, path: str) -> list[CodeEdge]:
-    """The imports of a file, and its certain calls into files that need no import."""
+    """List a file's imports, plus its certain calls into files of the same package that need no import."""
     edges = list(inquiry.ask(inquiry.resolver.imports, path))
     if inquiry.view.language(path) in _SHARED_PACKAGES:
         calls = inquiry.ask(inquiry.resolver.calls_in, path, level=0)
@@ -45,7 +45,7 @@ def list_imports(inquiry: Inquiry, path: str) -> list[CodeEdge]:
 
 
 def list_importers(inquiry: Inquiry, path: str) -> list[CodeEdge]:
-    """The reverse of `list_imports`."""
+    """List the edges that lead into a file. This is the reverse of `list_imports`."""
     edges = list(inquiry.ask(inquiry.resolver.importers, path))
     if inquiry.view.language(path) in _SHARED_PACKAGES:
         for ordinal in range(1, len(inquiry.view.units(path))):
@@ -55,7 +55,7 @@ def list_importers(inquiry: Inquiry, path: str) -> list[CodeEdge]:
 
 
 def find_cycles(inquiry: Inquiry, question: FindCycles) -> CycleReport:
-    """The cycles that pass through the files. Possible edges close none."""
+    """Find the cycles that pass through the files, ignoring edges that are only possible."""
     files = set(find_code_files(inquiry, question.path))
     edges = _collect_edges(inquiry, files, calls=question.calls)
     graph = _build_graph(edges)
@@ -90,8 +90,8 @@ def _walk_files(
     for level in range(1, depth + 1):
         edges = (edge for path in inquiry.until_deadline(files) for edge in follow(inquiry, path))
         leaving = [edge for edge in edges if edge.target and not {edge.source.path, edge.target.path} <= seen]
-        links += (found := _describe_edges(inquiry, leaving, level))
-        files = sorted({path for link in found for path in (link.path, link.target)} - seen)
+        links += (new_links := _describe_edges(inquiry, leaving, level))
+        files = sorted({path for link in new_links for path in (link.path, link.target)} - seen)
         seen.update(files)
     return links
 
@@ -105,7 +105,7 @@ def _describe_edges(inquiry: Inquiry, edges: Sequence[CodeEdge], depth: int) -> 
 def _collect_edges(
     inquiry: Inquiry, files: Collection[str], *, calls: bool
 ) -> dict[tuple[UnitId, UnitId], list[CodeEdge]]:
-    """The sure edges of the files and of all that they reach, by their two ends."""
+    """Collect the edges reachable from the files, keyed by source and target. Skip edges that are only possible."""
     edges = defaultdict(list)
     waiting, seen = sorted(files), set(files)
     while waiting and not inquiry.is_overdue():
@@ -131,5 +131,5 @@ def _build_graph(pairs: Iterable[tuple[UnitId, UnitId]]) -> dict[UnitId, list[Un
 
 
 def _is_deferred(inquiry: Inquiry, edge: CodeEdge) -> bool:
-    """Whether an import does not run when its file is loaded."""
+    """Check whether an import is type-only or inside a function, so that it does not run when its file is loaded."""
     return edge.kind == "type_import" or inquiry.get_unit(edge.source).kind in CALLABLE_KINDS

@@ -1,4 +1,4 @@
-"""The graph of calls or imports, and chains of calls through it."""
+"""The call graph, the import graph, and call paths between symbols."""
 
 import heapq
 from collections import defaultdict
@@ -25,7 +25,7 @@ _LARGE_GRAPH_CALLERS = 10_000
 
 
 class _Chain(NamedTuple):
-    """Calls from `start`. Chains sort by their doubt, then by their length."""
+    """A chain of calls from `start`. Chains sort by their number of uncertain calls (`doubt`), then by length."""
 
     doubt: int
     length: int
@@ -34,12 +34,12 @@ class _Chain(NamedTuple):
 
 
 def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
-    """The graph of the whole tree, or of what leads to and from some units."""
+    """Build the graph of the whole tree, or of the edges that lead to and from the named symbols."""
     wants_calls = question.calls and question.format not in NOTATIONS
     if question.name is None:
         inquiry.check_files(filter(inquiry.has_edges, inquiry.list_broken()))
         if not question.imports and not choose_graph_level(len(find_code_files(inquiry, None))):
-            inquiry.notes.append("In a tree this large, edges through an argument are only drawn around a named unit.")
+            inquiry.notes.append("This tree is large, so calls through arguments are shown only if you name a symbol.")
         if wants_calls and question.limit is None:
             return _draw_all_calls(inquiry, question)
         edges = _list_all_edges(inquiry, question)
@@ -49,7 +49,7 @@ def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
     inquiry.edges.update(link.certainty for link in links)
     hidden = {"possible": not question.possible, "outside": not (question.outside or wants_calls)}
     if left_out := [certainty for certainty in hidden if hidden[certainty] and inquiry.edges[certainty]]:
-        inquiry.notes.append(f"Left out unless asked for: {' and '.join(left_out)} edges.")
+        inquiry.notes.append(f"Omitted unless requested: {' and '.join(left_out)} edges.")
     links = inquiry.cut([link for link in links if not hidden.get(link.certainty)], question.limit or len(links))
     if wants_calls:
         calls = _list_calls(links)
@@ -60,7 +60,7 @@ def draw_graph(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
 
 
 def find_call_paths(inquiry: Inquiry, question: FindCallPaths) -> PathReport:
-    """The shortest chains of sure calls. If there are none, those with the fewest possible calls."""
+    """Find the shortest call chains, preferring those with the fewest calls that are only possible."""
     sources = expand_containers(inquiry, find_code_units(inquiry, question.source))
     targets = set(expand_containers(inquiry, find_code_units(inquiry, question.target)))
     chains = _search_chains(inquiry, question, sources, targets)
@@ -82,7 +82,7 @@ def find_call_paths(inquiry: Inquiry, question: FindCallPaths) -> PathReport:
 def _search_chains(
     inquiry: Inquiry, question: FindCallPaths, sources: Sequence[UnitId], targets: set[UnitId]
 ) -> list[_Chain]:
-    """Best first, until there is one chain more than asked for. No unit need be passed more often than that."""
+    """Search best-first until there are `limit + 1` chains. No symbol needs to be visited more often than that."""
     follow = cache(lambda unit: step_forward(inquiry, unit, list_calls_from(inquiry, unit)))
     chains: list[_Chain] = []
     waiting = sorted(_Chain(0, 0, source, ()) for source in sources)
@@ -113,7 +113,7 @@ def _list_all_edges(inquiry: Inquiry, question: DrawCodeGraph) -> Iterator[CodeE
 
 
 def _list_edges_around(inquiry: Inquiry, question: DrawCodeGraph, units: Sequence[UnitId]) -> Iterator[CodeEdge]:
-    """The edges that lead to and from the units, the nearest first."""
+    """Yield the edges that lead to and from the symbols, nearest first."""
 
     def follow(unit: UnitId, *, forward: bool) -> Sequence[CodeEdge]:
         if question.imports:
@@ -141,7 +141,7 @@ def _list_edges_around(inquiry: Inquiry, question: DrawCodeGraph, units: Sequenc
 def _join_edges(
     inquiry: Inquiry, edges: Iterable[CodeEdge], *, files: bool
 ) -> tuple[dict[str, CodeNode], list[CodeLink]]:
-    """The nodes by their ids, and the surest link for each pair of them."""
+    """Return the nodes by id, and the most certain link between each pair of nodes."""
     nodes: dict[str, CodeNode] = {}
     links: dict[tuple[str, str], CodeLink] = {}
 
@@ -165,17 +165,17 @@ def _join_edges(
 
 
 def _draw_all_calls(inquiry: Inquiry, question: DrawCodeGraph) -> CodeGraph:
-    """The resolver's own graph follows the conventions by which call graphs are scored."""
+    """Return the resolver's own call graph, which follows the conventions of call graph benchmarks."""
     graph = inquiry.resolver.call_graph(
         question.possible, deadline=inquiry.deadline, check_cancelled=inquiry.check_cancelled
     )
     inquiry.partial |= graph.partial
-    if len(graph.calls) > _LARGE_GRAPH_CALLERS and not graph.partial:  # make room for encoding the answer
+    if len(graph.calls) > _LARGE_GRAPH_CALLERS and not graph.partial:  # free memory for encoding the result
         PROCESS_CACHE.clear()
         process_memory.trim()
     inquiry.edges.update(graph.counts)
     if inquiry.edges["possible"] and not question.possible:
-        inquiry.notes.append("Left out unless asked for: possible edges.")
+        inquiry.notes.append("Omitted unless requested: possible edges.")
     return inquiry.answer(CodeGraph, format=question.format, nodes=[], links=[], calls=graph.calls)
 
 

@@ -11,7 +11,6 @@ _MERMAID_SPECIAL = re.compile(r"[^\w ./-]|(?<![^\W_])_|_(?![^\W_])")
 
 
 def format_dot(nodes: Sequence[CodeNode], links: Sequence[CodeLink]) -> str:
-    """The graph for Graphviz."""
     lines = ["digraph code {", "  rankdir=LR;", "  node [shape=box];"]
     lines += [f"  {quote(node.id)}{'' if node.path else ' [style=dotted]'};" for node in nodes]
     for link in links:
@@ -21,7 +20,7 @@ def format_dot(nodes: Sequence[CodeNode], links: Sequence[CodeLink]) -> str:
 
 
 def format_mermaid(nodes: Sequence[CodeNode], links: Sequence[CodeLink]) -> str:
-    """The graph as a flowchart. Nodes are numbered, since a name such as `end` would be a keyword."""
+    """Format a graph as a Mermaid flowchart. Nodes are numbered, because a name such as `end` is a keyword."""
     numbers = {node.id: number for number, node in enumerate(nodes)}
     lines = ["flowchart LR", *(f'  n{number}["{_escape_mermaid(name)}"]' for name, number in numbers.items())]
     for link in links:

@@ -8,7 +8,7 @@ N = TypeVar("N", bound=Hashable)
 
 
 def find_components(graph: Mapping[N, Sequence[N]]) -> list[set[N]]:
-    """The strongly connected components that contain a cycle, by Kosaraju's algorithm."""
+    """Find the strongly connected components that contain a cycle, using Kosaraju's algorithm."""
     reverse: dict[N, list[N]] = defaultdict(list)
     for source, targets in graph.items():
         for target in targets:
@@ -21,7 +21,7 @@ def find_components(graph: Mapping[N, Sequence[N]]) -> list[set[N]]:
 
 
 def find_shortest_loop(graph: Mapping[N, Sequence[N]], start: N) -> list[N]:
-    """The nodes of a shortest cycle through `start`, which must lie on one."""
+    """Return the nodes of a shortest cycle through `start`, which must be part of a cycle."""
     previous: dict[N, N] = {}
     waiting = deque([start])
     while start not in previous:

@@ -1,4 +1,4 @@
-"""What a change may break: the units that depend on it, its risk, and the tests that reach it."""
+"""Impact analysis: the symbols that depend on a change, its risk, and the tests that cover it."""
 
 import posixpath
 import sys
@@ -37,8 +37,8 @@ _HIGH_RISK_POINTS = 3
 _SEARCHED_FILES_PER_ITEM = 4
 
 
-class _Spread(NamedTuple):
-    """What was named or changed, and the steps to all that depends on it."""
+class _Impact(NamedTuple):
+    """The named or changed symbols, and the steps to everything that depends on them."""
 
     units: list[UnitId]
     origins: list[UnitId]
@@ -49,10 +49,11 @@ class _Spread(NamedTuple):
 
 
 class _BoundedWalk:
-    """Five steps from the core of a large tree reach most of it, which takes seconds and fits in no answer.
+    """A walk over dependent symbols that stops when it becomes too expensive.
 
-    So once more units are reached than `limit` lets an answer list, one is followed only while the files to search for
-    its name fit a budget. The budget counts files and not time, so the answer depends on the tree alone.
+    Five steps from the core of a large tree reach most of it, which takes seconds and is too much to list. So after
+    `limit` symbols, a symbol is followed only if the files that mention it fit in a budget. The budget counts files
+    instead of time, which keeps the result deterministic.
     """
 
     def __init__(self, inquiry: Inquiry, first: Iterable[UnitStep], limit: int) -> None:
@@ -62,7 +63,7 @@ class _BoundedWalk:
         self._files_left = limit * _SEARCHED_FILES_PER_ITEM
 
     def list_users(self, unit_id: UnitId) -> list[UnitStep]:
-        """The steps from an affected unit; none where the walk ends."""
+        """List the steps from an affected symbol to its users, or nothing if the walk stops here."""
         if unit_id.ordinal == MODULE_UNIT or is_test_case(unit_id.path, self._inquiry.get_unit(unit_id)):
             return []
         files = self._count_files(unit_id) if self._files_left > 0 else 1
@@ -75,7 +76,7 @@ class _BoundedWalk:
         return steps
 
     def _count_files(self, unit_id: UnitId) -> int:
-        """Constructors and special methods are searched for by the name of their class."""
+        """Count the files to search. Constructors and special methods are searched for by their class name."""
         unit = self._inquiry.get_unit(unit_id)
         is_special = unit.kind == "constructor" or unit.name.endswith("__")
         names = unit.qualified_name.split(".")[-2:] if is_special else [unit.name]
@@ -83,11 +84,11 @@ class _BoundedWalk:
 
 
 def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
-    """The affected units by depth, the risk, and the tests."""
-    spread = _trace_spread(inquiry, question.name, question.depth, max(question.limit, ITEMS_DEFAULT))
+    """Report the affected symbols by depth, the risk level, and the tests to run."""
+    spread = _trace_impact(inquiry, question.name, question.depth, max(question.limit, ITEMS_DEFAULT))
     tests = _select_tests(inquiry, spread)
     origins = set(spread.origins) - {step.unit for step in spread.dangling}
-    affected = _keep_surest(
+    affected = _keep_most_certain(
         step
         for step in spread.steps
         if step.unit not in origins and not is_test_case(step.unit.path, inquiry.get_unit(step.unit))
@@ -95,18 +96,18 @@ def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
     return replace(
         _report_tests(inquiry, question, spread, tests, report_steps(inquiry, affected, question.limit)),
         mode="impact",
-        risk=_judge_risk(inquiry, spread, affected, tests),
+        risk=_assess_risk(inquiry, spread, affected, tests),
     )
 
 
 def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
-    """The tests that reach the units, and the commands that run them."""
-    spread = _trace_spread(inquiry, question.name, question.depth, ITEMS_MAX)
+    """Find the tests that reach the symbols, and the commands that run them."""
+    spread = _trace_impact(inquiry, question.name, question.depth, ITEMS_MAX)
     return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread), None)
 
 
 def list_direct_users(inquiry: Inquiry, unit: UnitId) -> list[UnitStep]:
-    """What calls, reads, extends or overrides a unit. An import alone does not depend on the unit's behaviour."""
+    """List the code that calls, reads, extends or overrides a symbol. A mere import does not count."""
     edges = [edge for edge in list_use_edges(inquiry, inquiry.resolver, unit) if edge.kind != "import"]
     if inquiry.get_unit(unit).kind == "method":
         edges += inquiry.ask(inquiry.resolver.overriders, unit)
@@ -116,7 +117,7 @@ def list_direct_users(inquiry: Inquiry, unit: UnitId) -> list[UnitStep]:
 def _report_tests(
     inquiry: Inquiry,
     question: AssessImpact | FindTests,
-    spread: _Spread,
+    spread: _Impact,
     tests: list[UnitStep],
     affected: list[RelatedUnit] | None,
 ) -> CallReport:
@@ -136,16 +137,16 @@ def _report_tests(
     )
 
 
-def _trace_spread(inquiry: Inquiry, name: str | None, depth: int, limit: int) -> _Spread:
+def _trace_impact(inquiry: Inquiry, name: str | None, depth: int, limit: int) -> _Impact:
     if name is None:
         changes, dangling = _list_uncommitted(inquiry)
-        # A class or file that changed outside of its members, such as in an import, may change any of them.
+        # A change to a class or file outside its members, such as a changed import, may affect any member.
         origins = expand_containers(inquiry, (change.id for change in changes if change.kind != "removed"))
         inquiry.check_users(origins)
-        spread = _Spread([], origins, changes, dangling, [])
+        spread = _Impact([], origins, changes, dangling, [])
     else:
         units = find_code_units(inquiry, name)
-        spread = _Spread(units, expand_containers(inquiry, units), None, [], [])
+        spread = _Impact(units, expand_containers(inquiry, units), None, [], [])
     first = [step for unit in inquiry.until_deadline(spread.origins) for step in list_direct_users(inquiry, unit)]
     seen = {step.site for step in first}
     for unit in spread.origins:
@@ -156,8 +157,8 @@ def _trace_spread(inquiry: Inquiry, name: str | None, depth: int, limit: int) ->
     steps = walk_steps(inquiry, spread.dangling + first, walk.list_users, depth)
     if walk.skipped:
         inquiry.notes.append(
-            f"It reaches further: the users of {counted(len(walk.skipped), 'affected unit')} were not followed, "
-            "so tests may be missing. Raise the limit, or ask for the tests alone."
+            f"The impact may be larger: the users of {counted(len(walk.skipped), 'affected symbol')} were not "
+            "followed, so tests may be missing. Raise the limit, or ask only for the tests."
         )
     mentioned = [] if steps else [unit for unit in spread.units or spread.origins if note_mentions(inquiry, unit)]
     return spread._replace(steps=steps, is_incomplete=bool(mentioned or walk.skipped))
@@ -166,10 +167,10 @@ def _trace_spread(inquiry: Inquiry, name: str | None, depth: int, limit: int) ->
 def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep]]:
     tree = inquiry.view.tree
     if tree.kind == "folder":
-        raise Invalid(f"{tree.root} is not in git, so it has no uncommitted changes", "name a unit or a file")
+        raise Invalid(f"{tree.root} is not in git, so it has no uncommitted changes", "name a symbol or a file")
     old_blobs = {file.path: file.old.blob if file.old else None for file in inquiry.workspace.changes(tree)}
     if others := [path for path in old_blobs if not inquiry.has_edges(path)]:
-        inquiry.notes.append(f"Also changed, and not followed: {name_some(others)}.")
+        inquiry.notes.append(f"Also changed, but not analyzed: {name_some(others)}.")
     inquiry.check_files(old_blobs)
     changes = [
         change
@@ -180,7 +181,10 @@ def _list_uncommitted(inquiry: Inquiry) -> tuple[list[UnitChange], list[UnitStep
 
 
 def list_further_users(inquiry: Inquiry, unit_id: UnitId) -> list[UnitStep]:
-    """As `list_direct_users`, at less cost: arguments are not traced, and callers spare the search for other uses."""
+    """List a symbol's users, more cheaply than `list_direct_users`.
+
+    Arguments are not traced, and other uses of a function are searched for only if it has no callers.
+    """
     unit = inquiry.get_unit(unit_id)
     edges = list(inquiry.ask(inquiry.resolver.callers, unit_id, level=0))
     if not edges or unit.kind not in CALLABLE_KINDS:
@@ -209,7 +213,7 @@ def _list_fixture_users(inquiry: Inquiry, fixture_id: UnitId) -> list[UnitStep]:
 
 
 def _list_fixture_requests(inquiry: Inquiry, path: str) -> list[tuple[int, int, list[str]]]:
-    """The ordinal, line and parameter names of each test and fixture of a file."""
+    """List the ordinal, line and parameter names of each test and fixture in a file."""
     requests: dict[str, list[tuple[int, int, list[str]]]] = inquiry.view.memo.setdefault("fixture requests", {})
     if path not in requests:
         requests[path] = [
@@ -220,7 +224,7 @@ def _list_fixture_requests(inquiry: Inquiry, path: str) -> list[tuple[int, int, 
     return requests[path]
 
 
-def _select_tests(inquiry: Inquiry, spread: _Spread) -> list[UnitStep]:
+def _select_tests(inquiry: Inquiry, spread: _Impact) -> list[UnitStep]:
     followed = {step.via for step in spread.steps}
     changed = [UnitStep(unit, "", "certain", "changed", unit.path, [], depth=0) for unit in spread.origins]
     tests, ends = [], set()
@@ -232,22 +236,22 @@ def _select_tests(inquiry: Inquiry, spread: _Spread) -> list[UnitStep]:
         elif inquiry.locate(step.unit).address in followed:
             continue
         elif is_test_file(step.unit.path):
-            # Set-up or top-level code, which any test of the file may depend on.
+            # This is setup or top-level code, which any test in the file may depend on.
             tests.append(step._replace(unit=file_unit(step.unit.path)))
         elif step.depth and step.certainty != "possible":
             ends.add(step.unit)
     if ends:
         inquiry.notes.append(
-            f"The walk ends at {counted(len(ends), 'unit')} outside tests. "
-            "Other tests may reach those through a framework, a URL or deeper calls."
+            f"The search stopped at {counted(len(ends), 'symbol')} outside tests. Other tests may reach those through "
+            "a framework, a URL or deeper calls."
         )
-    found = {test.unit.path for test in tests}
+    test_paths = {test.unit.path for test in tests}
     guesses = _guess_tests(inquiry, {unit.path for unit in spread.origins}, importers=not tests)
-    return _keep_surest(tests + [guess for guess in guesses if guess.unit.path not in found])
+    return _keep_most_certain(tests + [guess for guess in guesses if guess.unit.path not in test_paths])
 
 
 def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> list[UnitStep]:
-    """Test files that are named after a file or import it: they may reach it through a route or a command line."""
+    """Find test files that are named after a file or import it. They may reach it through a route or a command."""
     guesses = []
     for path in inquiry.until_deadline(sorted(files)):
         stem, suffix = posixpath.splitext(posixpath.basename(path))
@@ -268,36 +272,36 @@ def _guess_tests(inquiry: Inquiry, files: Iterable[str], *, importers: bool) -> 
     return guesses
 
 
-def _keep_surest(steps: Iterable[UnitStep]) -> list[UnitStep]:
-    """One step for each unit: the nearest, unless that is only possible and another is not."""
+def _keep_most_certain(steps: Iterable[UnitStep]) -> list[UnitStep]:
+    """Keep the nearest step for each symbol. A step that is only possible is kept only if there is no other."""
     best: dict[UnitId, UnitStep] = {}
     for step in sorted(steps, key=lambda step: (step.certainty == "possible", step.depth, step.doubt)):
         best.setdefault(step.unit, step)
     return list(best.values())
 
 
-def _judge_risk(
-    inquiry: Inquiry, spread: _Spread, affected: Sequence[UnitStep], tests: Sequence[UnitStep]
+def _assess_risk(
+    inquiry: Inquiry, spread: _Impact, affected: Sequence[UnitStep], tests: Sequence[UnitStep]
 ) -> ChangeRisk:
-    product = [step for step in affected if not is_test_code(step.unit.path)]
-    sure = [step for step in product if step.certainty != "possible"]
-    files, possible = len({step.unit.path for step in sure}), len(product) - len(sure)
-    reach = f"affects {counted(len(sure), 'unit')} in {counted(files, 'file')}"
-    reach_points = sum(len(sure) >= n for n in _AFFECTED_UNITS) + sum(files >= n for n in _AFFECTED_FILES)
+    production = [step for step in affected if not is_test_code(step.unit.path)]
+    sure = [step for step in production if step.certainty != "possible"]
+    files, possible = len({step.unit.path for step in sure}), len(production) - len(sure)
+    extent = f"affects {counted(len(sure), 'symbol')} in {counted(files, 'file')}"
+    extent_points = sum(len(sure) >= n for n in _AFFECTED_UNITS) + sum(files >= n for n in _AFFECTED_FILES)
     new_signatures = {change.describe().address for change in spread.changes or () if change.kind == "signature"}
     unadapted = len({step.unit for step in spread.steps if step.via in new_signatures} - set(spread.origins))
     dangling = sum(step.certainty != "possible" for step in spread.dangling)
     complexity = max((inquiry.get_unit(unit).complexity for unit in spread.origins), default=0)
     tested = sum(step.relation != "file" for step in tests)
-    # Whether it applies, its points, and its wording.
+    # Each finding has a condition, a number of risk points and a message.
     findings = [
         (dangling, _HIGH_RISK_POINTS, f"removed code is still used in {counted(dangling, 'place')}"),
-        (unadapted, 2, f"a signature changed, but not {counted(unadapted, 'caller')}"),
-        (True, reach_points, reach),
+        (unadapted, 2, f"a signature changed, but {counted(unadapted, 'caller')} did not"),
+        (True, extent_points, extent),
         (possible, int(possible >= _AFFECTED_UNITS[0]), f"possibly {possible:,} more"),
         (complexity >= _COMPLEXITY, 1, f"complexity {complexity}"),
         (tested, 0, f"reached by {counted(tested, 'test')}"),
-        (not tested and spread.changes != [], int(bool(product)), "no test is known to reach it"),
+        (not tested and spread.changes != [], int(bool(production)), "no test is known to reach it"),
         (
             inquiry.partial or bool(inquiry.unparsed) or spread.is_incomplete,
             1,

@@ -1,4 +1,4 @@
-"""One question about one tree: its deadline, what its answer must disclose, and access to units and edges."""
+"""The context of one query: its deadline, the caveats to report, and access to the tree's symbols and edges."""
 
 import posixpath
 import re
@@ -22,17 +22,17 @@ A = TypeVar("A", bound=CodeAnswer)
 T = TypeVar("T")
 
 UNPARSED_FILES_MAX = 20
-# Files with syntax errors beyond this number are judged by what the index has of them, without being read.
+# At most this many files with syntax errors are read. For the rest, only their indexed names are checked.
 _SEARCHED_FILES_MAX = 50
 _CACHED_FILES_MAX = 8
 _CACHED_UNITS_MAX = 5_000
-# These hold scripts that are not parsed, and that call into the tree's JavaScript and TypeScript.
+# These files contain scripts that are not parsed but may call the tree's JavaScript and TypeScript.
 _COMPONENT_FILE = re.compile(r"\.(vue|svelte|astro)$")
 _SCRIPT_LANGUAGES = ("javascript", "typescript", "tsx")
 
 
 class Inquiry:
-    """The state of a question while it is answered. `deadline` is a value of `time.monotonic`."""
+    """The state of a running query. `deadline` is a `time.monotonic` value."""
 
     def __init__(self, opened: OpenedTree, deadline: float, check_cancelled: Callable[[], None]) -> None:
         self.workspace = opened.workspace
@@ -47,14 +47,14 @@ class Inquiry:
         self.notes: list[str] = []
         self.read_lines = lru_cache(_CACHED_FILES_MAX)(partial(_read_lines, opened.view))
         self.check_cancelled = check_cancelled
-        # A walk reaches more files than the view keeps decoded, and returns to the same few units of each.
+        # A graph walk visits more files than the view caches, and keeps returning to a few symbols in each.
         self._units: dict[UnitId, Unit] = {}
 
     def answer(self, kind: type[A], **fields: Any) -> A:
-        """An answer with these fields and with all that was recorded on the way."""
+        """Build a result from these fields and the notes, counts and caveats recorded during the query."""
         tree, unparsed = self.view.info, [UnparsedFile(*file) for file in sorted(self.unparsed.items())]
         if len(unparsed) > UNPARSED_FILES_MAX:
-            self.notes.append(f"In all, {len(unparsed):,} files that matter here are not fully parsed.")
+            self.notes.append(f"In total, {len(unparsed):,} relevant files are not fully parsed.")
         if tree.root and not self.view.has_folder(self.folder):
             self.notes.append(f"The tree has no file in the current folder, {self.folder}. Ignored files are left out.")
         return kind(
@@ -68,52 +68,51 @@ class Inquiry:
         )
 
     def cut(self, items: Sequence[T], limit: int) -> list[T]:
-        """The first items. The rest are counted as omitted."""
+        """Return the first `limit` items, and count the rest as omitted."""
         self.omitted += max(0, len(items) - limit)
         return list(items[:limit])
 
     def is_overdue(self) -> bool:
-        """Whether work must stop, which makes the answer partial."""
+        """Check whether work must stop. If the deadline has passed, mark the result as partial."""
         self.check_cancelled()
         self.partial |= time.monotonic() >= self.deadline
         return self.partial
 
     def until_deadline(self, items: Iterable[T]) -> Iterator[T]:
-        """The items, for as long as there is time."""
         for item in items:
             if self.is_overdue():
                 return
             yield item
 
     def ask(self, query: Callable[..., EdgeList], subject: UnitId | str, **options: int) -> Sequence[CodeEdge]:
-        """The edges that a method of a resolver finds before the deadline."""
+        """Call a resolver method with the deadline, and return the edges that it finds."""
         if not self.has_edges(subject if isinstance(subject, str) else subject.path) or self.is_overdue():
             return ()
-        found = query(subject, deadline=self.deadline, **options)
-        self.partial |= found.partial
-        return found.edges
+        edge_list = query(subject, deadline=self.deadline, **options)
+        self.partial |= edge_list.partial
+        return edge_list.edges
 
     def has_edges(self, path: str) -> bool:
-        """Whether calls are followed in the file's language."""
+        """Check whether call analysis supports the file's language."""
         return self.view.language(path) in WITH_EDGES
 
     def list_units(self, path: str) -> list[Unit]:
-        """The units of a file. One that is not parsed has only its module unit."""
+        """List a file's symbols. An unparsed file has only its module symbol."""
         return self.view.units(path) or [Unit("module", "", "", 1, len(self.read_lines(path)) or 1, 0, 0)]
 
     def get_unit(self, unit: UnitId) -> Unit:
-        found = self._units.get(unit)
-        if found is None:
+        cached = self._units.get(unit)
+        if cached is None:
             if len(self._units) >= _CACHED_UNITS_MAX:
                 self._units.clear()
-            found = self._units[unit] = self.list_units(unit.path)[unit.ordinal]
-        return found
+            cached = self._units[unit] = self.list_units(unit.path)[unit.ordinal]
+        return cached
 
     def locate(self, unit: UnitId) -> UnitLocation:
         return locate_unit(unit.path, self.get_unit(unit))
 
     def find_named(self, name: str, limit: int | None = None) -> list[UnitId]:
-        """The units with exactly this name, or the first `limit` of them."""
+        """Find up to `limit` symbols with exactly this name."""
         files = ((path, self.view.units(path)) for path in self.view.files_defining(name))
         named = (
             UnitId(path, ordinal) for path, units in files for ordinal, unit in enumerate(units) if unit.name == name
@@ -121,7 +120,7 @@ class Inquiry:
         return list(islice(named, limit))
 
     def find_owner(self, source: UnitId, line: int) -> UnitId:
-        """The named unit that code at this line of `source` belongs to: never a lambda, but maybe a variable."""
+        """Find the named symbol that contains a line of `source`. It may be a variable, but never a lambda."""
         if (own := self.get_unit(source)).kind in CALLABLE_KINDS and not is_anonymous(own):
             return source
         units, ordinal = self.list_units(source.path), source.ordinal
@@ -134,7 +133,7 @@ class Inquiry:
         return UnitId(source.path, ordinal)
 
     def list_members(self, root: UnitId) -> list[UnitId]:
-        """A unit and all in it. A type includes the methods that its file defines beside it, as in Go and Rust."""
+        """List a symbol and all symbols inside it. For a type, include methods defined outside it, as in Go and Rust."""
         units, inside = self.list_units(root.path), {root.ordinal}
         prefix = f"{units[root.ordinal].qualified_name}." if units[root.ordinal].kind in TYPE_KINDS else None
         for ordinal, unit in enumerate(units):
@@ -143,17 +142,17 @@ class Inquiry:
         return [UnitId(root.path, ordinal) for ordinal in sorted(inside)]
 
     def list_broken(self) -> dict[str, str]:
-        """The files with code that the index lacks, each with the reason."""
+        """Return the files that are not fully indexed, each with the reason."""
         broken = {file.path: file.reason.replace("_", " ") for file in self.view.skipped()}
         return broken | {path: f"syntax error at line {line}" for path, line in self.view.syntax_errors.items()}
 
     def check_files(self, paths: Iterable[str]) -> None:
-        """Record those of the files that are not fully parsed."""
+        """Add any of these files that are not fully parsed to the result's `unparsed` list."""
         broken = self.list_broken()
         self.unparsed |= {path: broken[path] for path in paths if path in broken}
 
     def check_words(self, words: Collection[str]) -> None:
-        """Record the files with code that are not fully parsed and may contain one of the words."""
+        """Record the source files that are not fully parsed and may contain one of the words."""
         broken = sorted(filter(self.has_edges, self.list_broken()))
         indexed = [path for path in broken if path in self.view.sources]
         searched = [path for path in broken if path not in self.view.sources] + indexed[:_SEARCHED_FILES_MAX]
@@ -164,7 +163,7 @@ class Inquiry:
             self.check_files(path for word in words for path in self.view.files_mentioning(word))
 
     def check_users(self, units: Collection[UnitId]) -> None:
-        """Record the files in which an edge of these units could be missed."""
+        """Record the files in which a use of these symbols could be missed."""
         self.check_files(unit.path for unit in units)
         self.check_words({self.get_unit(unit).name if unit.ordinal else _get_stem(unit.path) for unit in units})
         for unit in units:
@@ -177,21 +176,20 @@ class Inquiry:
         for path in self.until_deadline(self.view.files_matching(_COMPONENT_FILE) if names else ()):
             content = self.view.read_file(path) or b""
             if any(name in content for name in names):
-                self.unparsed[path] = "contains the name; its script is not followed"
+                self.unparsed[path] = "contains the name, but its script is not analyzed"
 
 
 def file_unit(path: str) -> UnitId:
-    """The unit that stands for a file and its top-level code."""
+    """Return the id of the symbol that represents a file and its top-level code."""
     return UnitId(path, MODULE_UNIT)
 
 
 def is_anonymous(unit: Unit) -> bool:
-    """Whether the unit has only a generated name, such as `<lambda1>`."""
+    """Check whether a symbol has only a generated name, such as `<lambda1>`."""
     return unit.name.startswith("<") and unit.name[1:2].isalpha() and unit.name.endswith(">")
 
 
 def locate_unit(path: str, unit: Unit) -> UnitLocation:
-    """A unit as answers name it."""
     return UnitLocation(
         name=unit.name or posixpath.basename(path),
         qualified_name=unit.qualified_name,

@@ -15,24 +15,24 @@ from cortex.code.units import MODULE_UNIT, UnitId
 from cortex.code.workspaces.session_guards import guard_read
 from cortex.errors import Invalid
 
-# The least that the heading of a unit takes.
+# The minimum number of tokens in a symbol's heading.
 _HEADING_TOKENS_MIN = 4
 _SUMMARY_CHARS_MAX = 200
 
 
 def show_code(inquiry: Inquiry, question: ShowCode) -> UnitListing:
-    """Show every match. The budget goes first to naming them all, then in equal shares to their text."""
+    """Show every matching symbol. The budget is spent first on listing them, then split equally for their text."""
     units = find_units(inquiry, question.name)
     inquiry.check_files(unit.path for unit in units)
     guard_read(inquiry.workspace, inquiry.view.tree, sorted({unit.path for unit in units}))
-    first_line, most = question.from_line or 1, question.max_tokens // _HEADING_TOKENS_MIN
+    first_line, units_max = question.from_line or 1, question.max_tokens // _HEADING_TOKENS_MIN
     units = [unit for unit in units if inquiry.get_unit(unit).end_line >= first_line]
     if not units:
         raise Invalid(f"{question.name} ends before line {first_line}", "lines count from the top of the file")
     if question.mode == "outline":
-        details = _outline_units(inquiry, units, most, first_line)
+        details = _outline_units(inquiry, units, units_max, first_line)
     else:
-        details = [_describe_unit(inquiry, unit) for unit in inquiry.cut(units, most)]
+        details = [_describe_unit(inquiry, unit) for unit in inquiry.cut(units, units_max)]
     if question.mode == "source":
         details = [_add_source(inquiry, unit, first_line) for unit in details]
     return fit_listing(
@@ -42,14 +42,13 @@ def show_code(inquiry: Inquiry, question: ShowCode) -> UnitListing:
 
 
 def outline_code(inquiry: Inquiry, question: OutlineCode) -> UnitListing:
-    """Outline files or classes. A folder is outlined without its data and documents, unless it has nothing else."""
+    """Outline files or classes. For a folder, skip data and documentation files unless it has nothing else."""
     units = find_units(inquiry, question.name)
     inquiry.check_files(unit.path for unit in units)
     return inquiry.answer(UnitListing, mode="outline", units=_outline_units(inquiry, units, question.limit))
 
 
 def list_units(inquiry: Inquiry, question: ListUnits) -> UnitListing:
-    """The outline of a path."""
     return outline_code(inquiry, OutlineCode(name=question.path, limit=question.limit))
 
 
@@ -63,7 +62,7 @@ def _outline_units(inquiry: Inquiry, roots: Sequence[UnitId], limit: int, first_
 
 
 def _walk_members(inquiry: Inquiry, root: UnitId) -> Iterator[tuple[UnitId, int]]:
-    """The named units in and including `root`, each with its depth."""
+    """Yield `root` and the named symbols inside it, each with its depth."""
     inner_depths: dict[UnitId, int] = {}
     for member in inquiry.list_members(root):
         unit = inquiry.get_unit(member)

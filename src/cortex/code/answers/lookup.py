@@ -1,4 +1,4 @@
-"""From the name that a user gives to the units that it may mean. Every match is returned; none is guessed."""
+"""Lookup of symbols by a user-supplied name. All matches are returned, instead of guessing the intended one."""
 
 import difflib
 import os
@@ -17,25 +17,25 @@ _PARTS_MAX = 32
 
 _SEPARATOR = re.compile(r"::|->|[.#/\\:]")
 _AFTER_PATH = re.compile(r"::?|#")
-# `12`, and what editors and compilers add to it: `12:5`, `12-30`, `12,15`, `L12`.
+# A line number such as `12`, or a variant from an editor or compiler: `12:5`, `12-30`, `12,15`, `L12`.
 _LINE = re.compile(r"L?([0-9]{1,9})(?:[-:,]L?[0-9]*)*")
 _RELATIVE_PREFIXES = {"crate", "self", "this", "super"}
 
 
 def find_units(inquiry: Inquiry, name: str) -> list[UnitId]:
-    """The units that `name` stands for. Files, and those of a folder, are their module units. Raises NotFound."""
+    """Find the symbols that match `name`, or raise NotFound. A file or folder matches as module symbols."""
     name = name.strip().removesuffix("()")
     _refuse_other_worktree(inquiry, name)
     units = _find_in_files(inquiry, name)
     if units is None:
         units = _find_anywhere(inquiry, name) if name else []
     if not units:
-        raise _explain_miss(inquiry, name)
-    return [unit for unit in units if not unit.ordinal or not _is_namesake(inquiry.get_unit(unit))] or units
+        raise _make_not_found_error(inquiry, name)
+    return [unit for unit in units if not unit.ordinal or not _repeats_other_name(inquiry.get_unit(unit))] or units
 
 
 def find_code_units(inquiry: Inquiry, name: str) -> list[UnitId]:
-    """As `find_units`, for a question about edges: files that could hide a use are recorded in the answer."""
+    """Find symbols as `find_units` does, and record the unparsed files that could hide a use of them."""
     units = find_units(inquiry, name)
     units = [unit for unit in units if inquiry.has_edges(unit.path)] or units
     inquiry.check_users(units)
@@ -43,7 +43,7 @@ def find_code_units(inquiry: Inquiry, name: str) -> list[UnitId]:
 
 
 def find_code_files(inquiry: Inquiry, name: str | None) -> list[str]:
-    """The files with edges that a path, module or unit stands for; all of them for None."""
+    """Find the files with call analysis that match a path, module or symbol. None matches all of them."""
     if name is None:
         paths: Iterable[str] = inquiry.view.sources
     else:
@@ -52,18 +52,18 @@ def find_code_files(inquiry: Inquiry, name: str | None) -> list[str]:
 
 
 def _refuse_other_worktree(inquiry: Inquiry, name: str) -> None:
-    """Say which tree to ask. Suggesting this tree's file of that name would lead to an answer about other code."""
+    """Reject a path in another worktree. Suggesting this tree's file of the same name would show the wrong code."""
     root = inquiry.view.tree.root
     if root is None or Path(name).name == name or name.partition(":")[0] in inquiry.view.files:
         return
     path = Path(os.path.normpath(root / inquiry.folder / name))
     owners = [Path(one.root) for one in inquiry.workspace.worktrees() if path.is_relative_to(one.root)]
     if (owner := max(owners, default=root)) != root:
-        raise Invalid(f"{name!r} is in another worktree than {root}", f"ask again with `tree` (--tree) set to {owner}")
+        raise Invalid(f"{name!r} is in a different worktree from {root}", f"retry with `tree` (--tree) set to {owner}")
 
 
-def _is_namesake(unit: Unit) -> bool:
-    """Whether the unit only repeats the name of another: a prototype, or a constructor such as `Cart.Cart`."""
+def _repeats_other_name(unit: Unit) -> bool:
+    """Check whether a symbol only repeats another's name, as a prototype or the constructor `Cart.Cart` does."""
     is_named_after_class = unit.qualified_name.split(".")[-2:] == [unit.name, unit.name]
     return unit.kind == "declaration" or (unit.kind == "constructor" and is_named_after_class)
 
@@ -75,7 +75,7 @@ def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:
     parts = _split_name(name)
     candidates = inquiry.find_named(parts[-1]) if parts else []
     exact = [unit for unit in candidates if _ends_with(_list_qualifiers(inquiry, unit), parts)]
-    # Code comes before a heading or a key of the same name.
+    # Prefer code to a document heading or data key of the same name.
     return (
         [unit for unit in exact if inquiry.has_edges(unit.path)]
         or [file_unit(path) for path in _find_files(inquiry, name) if not exact or inquiry.has_edges(path)]
@@ -87,12 +87,12 @@ def _find_anywhere(inquiry: Inquiry, name: str) -> list[UnitId]:
 
 
 def _find_in_files(inquiry: Inquiry, name: str) -> list[UnitId] | None:
-    """The units for `path:name` or `path:line`; None if the name does not begin with a path."""
-    view, whole = inquiry.view, name.removeprefix("./")
+    """Find the symbols for `path:name` or `path:line`. Return None if the name does not start with a path."""
+    view, full_path = inquiry.view, name.removeprefix("./")
     separators = list(_AFTER_PATH.finditer(name, 2 if re.match(r"\w:[\\/]", name) else 1))
-    if not separators or whole in view.files or view.has_folder(whole):
+    if not separators or full_path in view.files or view.has_folder(full_path):
         return None
-    # A path may hold a separator itself, as in `C#/Cart.cs:total`.
+    # The path itself may contain a separator, as in `C#/Cart.cs:total`.
     separator = next((one for one in separators if name[: one.start()] in view.files), separators[0])
     path, rest = name[: separator.start()], name[separator.end() :]
     is_qualifier = separator[0] != ":" and not re.search(r"[./]", path)
@@ -109,18 +109,18 @@ def _find_in_files(inquiry: Inquiry, name: str) -> list[UnitId] | None:
 
 
 def _find_at_line(inquiry: Inquiry, paths: Sequence[str], line: int) -> list[UnitId]:
-    found = []
+    matches = []
     for path in paths:
         units = inquiry.list_units(path)
         if around := [ordinal for ordinal, unit in enumerate(units) if unit.line <= line <= unit.end_line]:
-            found.append(inquiry.find_owner(UnitId(path, around[-1]), line))
-    if not found:
+            matches.append(inquiry.find_owner(UnitId(path, around[-1]), line))
+    if not matches:
         raise NotFound(f"{paths[0]} has no line {line}", f"its last line is {inquiry.list_units(paths[0])[0].end_line}")
-    return found
+    return matches
 
 
 def _find_path(inquiry: Inquiry, name: str) -> list[str]:
-    """A file, or the source files of a folder: from the caller's folder, or else from the root."""
+    """Find a file, or a folder's source files. Try the path relative to the caller's folder, then to the root."""
     view = inquiry.view
     for start in (inquiry.folder,) if name.startswith("..") else (inquiry.folder, ""):
         path = view.tree.locate(name, start)
@@ -132,7 +132,7 @@ def _find_path(inquiry: Inquiry, name: str) -> list[str]:
 
 
 def _find_files(inquiry: Inquiry, name: str) -> list[str]:
-    """Files by their path, by the end of their path, or by the name of their module."""
+    """Find files by path, path suffix or module name."""
     if paths := _find_path(inquiry, name):
         return paths
     if paths := [path for path in inquiry.view.files_named(posixpath.basename(name)) if path.endswith(f"/{name}")]:
@@ -143,7 +143,7 @@ def _find_files(inquiry: Inquiry, name: str) -> list[str]:
 
 
 def _find_inherited(inquiry: Inquiry, parts: Sequence[str], members: Sequence[UnitId]) -> list[UnitId]:
-    """For `Child.method`, the member of that name in the nearest bases that define it."""
+    """For `Child.method`, find the member of that name in the nearest base classes that define it."""
     if len(parts) < 2 or not members:
         return []
     types = {unit for unit in inquiry.find_named(parts[-2]) if inquiry.get_unit(unit).kind in TYPE_KINDS}
@@ -154,9 +154,9 @@ def _find_inherited(inquiry: Inquiry, parts: Sequence[str], members: Sequence[Un
         types -= seen
         seen |= types
         inherited = {member for base in types for member in inquiry.list_members(base)}
-        if found := [member for member in members if member in inherited]:
+        if matches := [member for member in members if member in inherited]:
             inquiry.notes.append(f"{parts[-2]} inherits {parts[-1]}.")
-            return found
+            return matches
     return []
 
 
@@ -174,27 +174,29 @@ def _list_qualifiers(inquiry: Inquiry, unit: UnitId) -> list[str]:
     return [*_split_module(unit.path), *_split_name(inquiry.get_unit(unit).qualified_name)]
 
 
-def _ends_with(whole: list[str], parts: list[str]) -> bool:
-    return bool(parts) and whole[-len(parts) :] == parts
+def _ends_with(qualifiers: list[str], parts: list[str]) -> bool:
+    return bool(parts) and qualifiers[-len(parts) :] == parts
 
 
-def _is_subsequence(parts: Sequence[str], whole: Sequence[str]) -> bool:
-    """Whether a name fits with parts left out, as `flask.Flask` fits `flask/app.py:Flask`."""
-    remaining = iter(whole)
+def _is_subsequence(parts: Sequence[str], qualifiers: Sequence[str]) -> bool:
+    """Check whether a name matches when parts are skipped, as `flask.Flask` matches `flask/app.py:Flask`."""
+    remaining = iter(qualifiers)
     return all(part in remaining for part in parts)
 
 
-def _explain_miss(inquiry: Inquiry, name: str) -> CortexError:
+def _make_not_found_error(inquiry: Inquiry, name: str) -> CortexError:
     tree = inquiry.view.info
     if tree.pending:
-        return TimedOut(f"{name[:200]!r} was not found yet in {tree.describe()}", "ask again: indexing continues")
+        return TimedOut(
+            f"{name[:200]!r} was not found yet in {tree.describe()}", "try again when indexing has finished"
+        )
     word = (_split_name(name) or [name])[-1]
     near = _suggest_names(inquiry, name, word)
-    hints = [f"did you mean {', '.join(near)}?" if near else "`cortex code search` finds code by its words"]
+    hints = [f"did you mean {', '.join(near)}?" if near else "use `cortex code search` to search by keyword"]
     inquiry.check_words({word})
     if inquiry.unparsed:
         hints.insert(0, f"it may be in {join_some(list(inquiry.unparsed))}, which could not be parsed")
-    return NotFound(f"no unit or file is named {name[:200]!r} in {tree.describe()}", "; ".join(hints))
+    return NotFound(f"no symbol or file is named {name[:200]!r} in {tree.describe()}", "; ".join(hints))
 
 
 def _suggest_names(inquiry: Inquiry, name: str, word: str) -> list[str]:
@@ -208,9 +210,9 @@ def _suggest_names(inquiry: Inquiry, name: str, word: str) -> list[str]:
 
 
 def _pick_similar(word: str, names: Iterable[str]) -> list[str]:
-    """Misspellings first, then names that contain the word."""
+    """Pick likely misspellings of the word first, then names that contain it."""
     word = word.lower()
-    # A typo leaves one end intact, and this filter is far cheaper than comparing every name.
+    # A typo leaves the start or the end of a word intact. Filtering on that is much faster than comparing every name.
     spellings = {
         lower: name
         for name in sorted(names)

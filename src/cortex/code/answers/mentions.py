@@ -1,4 +1,4 @@
-"""A check of the text before an answer says that nothing uses a unit. It catches what the resolver cannot follow."""
+"""A text search that runs before a symbol is reported as unused, to catch uses that the resolver misses."""
 
 import re
 from collections.abc import Iterator
@@ -16,12 +16,12 @@ UNFOLLOWED_FILE = re.compile(
     r"|cshtml|qml|ui|sh|ipynb|pyx|scala|groovy|gradle|swift|mm?|lua|cu|[sS])$|(Proc|Docker)file$"
 )
 _NOTED_PLACES_MAX = 3
-# The uses of more namesakes than this are not resolved, so each of their mentions stays unexplained.
-_NAMESAKES_MAX = 12
+# If more symbols than this share a name, their uses are not resolved, so every mention of the name is reported.
+_SAME_NAME_UNITS_MAX = 12
 _COMMENT = re.compile(r"\s*(//|/\*|\* |# )")
-# The constant start of a computed name: "visit_" + kind, f"on_{event}".
+# The constant prefix of a computed name, as in "visit_" + kind or f"on_{event}".
 _NAME_PREFIX = re.compile(r"""["'`](_*[^\W_]\w{0,40}_)(?:["'] ?\+|[$#]?\{|%s)""")
-# The functions that take such a name.
+# The functions that look up a member by a computed name.
 _LOOKUP_FUNCTIONS = ("getattr", "globals", "send", "public_send")
 _LOOKUP = re.compile(rf"(?:{'|'.join(_LOOKUP_FUNCTIONS)})\(|this\[")
 _PREFIX_BLOBS_MAX = 20_000
@@ -30,10 +30,10 @@ _prefixes_by_blob: dict[str, tuple[tuple[str, int], ...]] = {}
 
 
 def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
-    """Say where the name of a unit without edges occurs nevertheless. Returns whether it does."""
+    """Add a note that lists where the name of an apparently unused symbol occurs. Return whether it occurs."""
     if unit.ordinal == MODULE_UNIT or not inquiry.has_edges(unit.path):
         return False
-    # The check reads every file that has the name, so its result is kept until the tree changes.
+    # The search reads every file that contains the name, so its result is cached until the tree changes.
     key = note_mentions, unit
     note = inquiry.view.memo[key] if key in inquiry.view.memo else _describe_mentions(inquiry, unit)
     if not inquiry.partial:
@@ -45,31 +45,32 @@ def note_mentions(inquiry: Inquiry, unit: UnitId) -> bool:
 
 def _describe_mentions(inquiry: Inquiry, unit: UnitId) -> str:
     mentions = chain(find_code_mentions(inquiry, unit), _find_unfollowed_mentions(inquiry, unit))
-    for verb, found in (("occurs", mentions), ("may be computed", _find_computed_mentions(inquiry, unit))):
-        if places := list(islice(found, _NOTED_PLACES_MAX + 1)):
+    for verb, locations in (("occurs", mentions), ("may be computed", _find_computed_mentions(inquiry, unit))):
+        if places := list(islice(locations, _NOTED_PLACES_MAX + 1)):
             shown = ", ".join(places[:_NOTED_PLACES_MAX]) + " and elsewhere" * (len(places) > _NOTED_PLACES_MAX)
             return f"The name of {inquiry.locate(unit).address} {verb} at {shown}: check for a use."
     return ""
 
 
 def find_name_prefixes(text: str) -> Iterator[re.Match[str]]:
-    """Where source that looks members up by name builds one. The first group is the name's constant start."""
+    """Find computed names in source that looks up members by name. Group 1 of each match is the constant prefix."""
     return _NAME_PREFIX.finditer(text if _LOOKUP.search(text) else "")
 
 
 def find_code_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
-    """Each `path:line` of code that spells the unit's name, and neither defines nor certainly uses a namesake."""
+    """Yield each `path:line` that contains the symbol's name and is not a definition or a resolved use of that name."""
     definition, spellings = inquiry.get_unit(unit), _list_spellings(inquiry, unit)
-    named = inquiry.find_named(definition.name, _NAMESAKES_MAX + 2)  # still too many after one is left out below
-    # A function may replace itself with one that it defines, so the uses of the outer one explain nothing.
-    namesakes = [one for one in named if one != UnitId(unit.path, definition.parent or 0)]
+    # enough to exceed the limit even if one is removed below
+    named = inquiry.find_named(definition.name, _SAME_NAME_UNITS_MAX + 2)
+    # A function may replace itself with an inner one of the same name, so ignore uses of the outer function.
+    same_name = [one for one in named if one != UnitId(unit.path, definition.parent or 0)]
     for path in inquiry.until_deadline(sorted(filter(inquiry.has_edges, _list_files_with_terms(inquiry, spellings)))):
         for number, line in _find_lines(inquiry, path, spellings):
             units = inquiry.view.units(path)
             is_own = path == unit.path and definition.line <= number <= definition.end_line
             is_definition = any(one.name == definition.name and one.name_line == number for one in units)
             is_prose = _COMMENT.match(line) or any(line.strip(" \t\"'") in one.docstring for one in units)
-            if not (is_own or is_definition or is_prose or _uses_any(inquiry, namesakes, path, number)):
+            if not (is_own or is_definition or is_prose or _has_certain_use(inquiry, same_name, path, number)):
                 yield f"{path}:{number}"
 
 
@@ -91,7 +92,7 @@ def _find_computed_mentions(inquiry: Inquiry, unit: UnitId) -> Iterator[str]:
 
 
 def _read_prefixes(inquiry: Inquiry, path: str) -> tuple[tuple[str, int], ...]:
-    """A file's prefixes with their lines. They are kept, since every question about an uncalled unit needs them all."""
+    """Return a file's name prefixes and their lines. They are cached because every check needs all of them."""
     entry = inquiry.view.tree.files.get(path)
     if entry is None:
         return ()
@@ -106,7 +107,7 @@ def _read_prefixes(inquiry: Inquiry, path: str) -> tuple[tuple[str, int], ...]:
 
 
 def _list_spellings(inquiry: Inquiry, unit: UnitId) -> list[str]:
-    """The unit's name, and for a Kotlin property the accessors by which Java reaches it."""
+    """List the symbol's name, and for a Kotlin property also the accessor names that Java uses."""
     name = inquiry.get_unit(unit).name
     if inquiry.view.language(unit.path) != "kotlin" or inquiry.get_unit(unit).kind in ("function", "method"):
         return [name]
@@ -114,7 +115,7 @@ def _list_spellings(inquiry: Inquiry, unit: UnitId) -> list[str]:
 
 
 def _list_files_with_terms(inquiry: Inquiry, names: list[str]) -> set[str]:
-    """The parsed files that may contain one of the names. The last term of an identifier stands for all of it."""
+    """List the parsed files that may contain one of the names. An identifier's last term is the complete identifier."""
     terms = [term for name in names for term in list_terms(name.encode(errors="replace"))[-1:]]
     blobs = (blob for term in terms for blob in search_rows.find_blobs(inquiry.view.db, term))
     return {path for blob in blobs for path in inquiry.view.paths_by_blob.get(blob, ())}
@@ -122,7 +123,7 @@ def _list_files_with_terms(inquiry: Inquiry, names: list[str]) -> set[str]:
 
 def _find_lines(inquiry: Inquiry, path: str, names: list[str]) -> Iterator[tuple[int, str]]:
     text = decode_source(inquiry.view.read_file(path) or b"")
-    # The pattern starts with the name, which the search can skip to, and only then looks behind it.
+    # The name comes before the lookbehind, so that the regex engine can use a fast literal search.
     word = re.compile("|".join(rf"{name}(?<!\w{name})(?!\w).*" for name in map(re.escape, names)))
     number, start = 1, 0
     for match in word.finditer(text):
@@ -131,8 +132,8 @@ def _find_lines(inquiry: Inquiry, path: str, names: list[str]) -> Iterator[tuple
         yield number, text[start : match.end()]
 
 
-def _uses_any(inquiry: Inquiry, units: list[UnitId], path: str, line: int) -> bool:
-    return len(units) <= _NAMESAKES_MAX and any(
+def _has_certain_use(inquiry: Inquiry, units: list[UnitId], path: str, line: int) -> bool:
+    return len(units) <= _SAME_NAME_UNITS_MAX and any(
         (edge.source.path, edge.line, edge.certainty) == (path, line, "certain")
         for unit in units
         for edge in inquiry.ask(inquiry.resolver.references, unit)

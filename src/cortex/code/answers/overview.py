@@ -1,7 +1,7 @@
-"""The map of the code: its folders, and the definitions that most files use, within a token budget.
+"""The code map: a tree's folders and most used definitions, within a token budget.
 
-Nothing is resolved, so that it is quick on a cold index of any size. A file counts as a user of a definition if it
-mentions its name and either imports something named like the definition's file or folder, or lies beside it.
+Names are not resolved, so the map is fast on a cold index of any size. A file counts as using a definition if it
+mentions the name, and either is in the same folder or imports something named like the definition's file or folder.
 """
 
 import posixpath
@@ -27,10 +27,10 @@ from cortex.code.trees import paths
 from cortex.code.units import MODULE_UNIT, TYPE_KINDS, Unit
 from cortex.db.connect import Tx
 
-# Up to this many files are all read. Of more, those that define the most mentioned names.
+# The maximum number of files to read. In a larger tree, the files that define the most mentioned names are chosen.
 _READ_FILES_MAX = 120
 _RANKED_NAMES_MAX = 800
-# A name that more files define says nothing about any of them.
+# A name that is defined in more files than this is ignored when choosing files.
 _DEFINING_FILES_MAX = 4
 _NAMES_PER_FILE_MAX = 6
 _SUBFOLDERS_MAX = 14
@@ -46,7 +46,7 @@ class _Landmark(NamedTuple):
 
 
 def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
-    """A third of the budget goes to folders and the rest to definitions."""
+    """Build the code map. A third of the token budget goes to folders and the rest to definitions."""
     files = find_code_files(inquiry, question.path)
     if not files:
         return inquiry.answer(CodeMap, text="")
@@ -67,14 +67,14 @@ def draw_map(inquiry: Inquiry, question: DrawCodeMap) -> CodeMap:
 
 
 def _load_ranking(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
-    """The ranking of the whole tree, which all trees of the same content share."""
+    """Load or compute the ranking of the whole tree. Trees with the same content share it."""
     view = inquiry.view
-    # The count of parsed files tells apart the states of one revision: half indexed, or with another size limit.
+    # Include the number of parsed files, because a revision may be partly indexed or indexed with another size limit.
     revision = f"{view.tree.revision}:{len(view.sources)}"
     if stored := _read_ranking(view.db, revision):
         with suppress(msgspec.DecodeError):  # a damaged row is replaced below
             return msgspec.msgpack.decode(stored, type=list[_Landmark])
-    with view.db:  # thousands of look-ups, each of which would otherwise lock the file
+    with view.db:  # one transaction, so that thousands of lookups do not each lock the database
         landmarks = _rank_definitions(inquiry, files)
     if not inquiry.partial and not view.tree.unindexed:
         _store_ranking(view.db, revision, msgspec.msgpack.encode(landmarks))
@@ -82,7 +82,7 @@ def _load_ranking(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]:
 
 
 def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[str]:
-    """A line for the root and for each large folder, with the number of files in its subfolders."""
+    """Yield a line for the root and for each large folder, with the number of files in each subfolder."""
     sizes = Counter(folder for path in files for folder in paths.ancestors(path))
     weights = Counter(folder for path in primary for folder in paths.ancestors(path))
     children = defaultdict(list)
@@ -90,9 +90,9 @@ def _describe_folders(files: Sequence[str], primary: Sequence[str]) -> Iterator[
         children[paths.parent(folder)].append(folder)
     for parent in sorted(weights, key=lambda folder: (-weights[folder], folder)):
         inner = children[parent]
-        # A few names say little about a folder with a hundred alike.
-        is_telling = len(inner) <= 4 * _SUBFOLDERS_MAX or weights[parent] == len(primary)
-        if len(inner) > 1 and is_telling and weights[parent] * 10 >= len(primary):
+        # Skip a folder with very many subfolders, because a few of their names would not be informative.
+        is_informative = len(inner) <= 4 * _SUBFOLDERS_MAX or weights[parent] == len(primary)
+        if len(inner) > 1 and is_informative and weights[parent] * 10 >= len(primary):
             named = [f"{label(posixpath.basename(one), _NAME_CHARS_MAX)} {sizes[one]}" for one in inner]
             yield f"{label(parent or '.')}/: {join_some(named, _SUBFOLDERS_MAX)}"
 
@@ -123,7 +123,7 @@ def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]
         for unit in _list_top_level(view.units(path)):
             if users := near.intersection(view.files_mentioning(unit.name)) - {path}:
                 users.difference_update(view.files_defining(unit.name))
-            # Tests count less than the product, and a large class says more about the code than a one-line helper.
+            # Uses in tests count less than uses in production code, and large definitions count more than small ones.
             use = 0.2 * (1 + len(users)) + len(users & primary)
             name = label(unit.name, _NAME_CHARS_MAX)
             is_prominent = unit.exported and unit.kind != "constant"
@@ -134,7 +134,7 @@ def _rank_definitions(inquiry: Inquiry, files: Sequence[str]) -> list[_Landmark]
 
 
 def _discount_repeats(landmarks: Sequence[_Landmark]) -> list[_Landmark]:
-    """The best first. The second and third definition of one name tell the reader less than the first."""
+    """Lower the score of each further definition with the same name, and sort by score."""
     seen: Counter[str] = Counter()
     discounted = []
     for landmark in sorted(landmarks, reverse=True):
@@ -151,7 +151,7 @@ def _list_top_level(units: Sequence[Unit]) -> Iterator[Unit]:
 
 
 def _describe_landmarks(landmarks: Sequence[_Landmark], room: int) -> list[str]:
-    """As many of the best definitions as fit, by folder and file."""
+    """List as many of the top definitions as fit, grouped by folder and file."""
     heading = "Most used definitions:"
     room -= token_count.count(heading) + 1
     folders: dict[str, dict[str, list[str]]] = {}

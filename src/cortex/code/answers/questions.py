@@ -1,4 +1,4 @@
-"""The questions about code, as jobs. Clients import this module, so it imports nothing heavy."""
+"""Job types for code queries. Clients import this module, so it must not import anything slow."""
 
 from typing import Annotated, ClassVar, TypeVar
 
@@ -22,21 +22,23 @@ DEADLINE_MS_MAX = 3_600_000
 EDITED_FILES_MAX = 1_000
 
 _Text = Annotated[str, Meta(min_length=1, max_length=4_000)]
-UnitName = Annotated[_Text, Meta(description="charge, Invoice.charge, path:name, path:line, a file or a folder.")]
+UnitName = Annotated[_Text, Meta(description="A name (Invoice.charge), path:name, path:line, file or folder.")]
 TreePath = Annotated[_Text, Meta(description="A file or folder.")]
 Depth = Annotated[int, Meta(description="How many edges to follow.", ge=1, le=DEPTH_MAX)]
-Limit = Annotated[int, Meta(description="The most items in a list.", ge=1, le=ITEMS_MAX)]
-Deadline = Annotated[int, Meta(description="Milliseconds after which the answer is partial.", ge=0, le=DEADLINE_MS_MAX)]
+Limit = Annotated[int, Meta(description="Maximum items per list.", ge=1, le=ITEMS_MAX)]
+Deadline = Annotated[
+    int, Meta(description="Return a partial result after this many milliseconds.", ge=0, le=DEADLINE_MS_MAX)
+]
 TokenBudget = Annotated[
     int,
-    Meta(description="The most that the answer may take.", ge=limits.RECALL_TOKENS_MIN, le=limits.RECALL_TOKENS_MAX),
+    Meta(description="Maximum tokens in the result.", ge=limits.RECALL_TOKENS_MIN, le=limits.RECALL_TOKENS_MAX),
 ]
 
 
 class CodeQuestion(TreeJob[R], frozen=True, kw_only=True):
-    """A question about the code of one tree."""
+    """A query about the code of one tree."""
 
-    # The default deadline, as a multiple of `code.deadline_ms`: larger for questions that read the whole tree.
+    # The default deadline, as a multiple of `code.deadline_ms`. It is larger for queries that read the whole tree.
     deadline_factor: ClassVar[int] = 1
 
     deadline_ms: Deadline | None = None
@@ -45,11 +47,13 @@ class CodeQuestion(TreeJob[R], frozen=True, kw_only=True):
 class ShowCode(CodeQuestion[results.UnitListing], frozen=True, kw_only=True):
     """Show a function, class or file: its source, its definition or its outline.
 
-    Every match is shown. What does not fit the token budget is left out, and the answer says where to continue.
+    Every match is shown. Output is cut at the token budget, and the result says which line to continue from.
     """
 
     name: UnitName
-    mode: Annotated[results.ShowMode, Meta(description="definition: signature and docstring only.")] = "source"
+    mode: Annotated[results.ShowMode, Meta(description="Use 'definition' for only the signature and docstring.")] = (
+        "source"
+    )
     from_line: Annotated[int, Meta(description="Start at this line of the file.", ge=1, le=2**31)] | None = None
     max_tokens: TokenBudget = SOURCE_TOKENS
 
@@ -71,8 +75,8 @@ class ListUnits(CodeQuestion[results.UnitListing], frozen=True, kw_only=True):
 class FindCallers(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
     """List the callers of a function, class or file, and its uses as a value.
 
-    Other modes list its callees or references, or the impact of changing it, with the tests to run. Impact and
-    tests without a name are those of the uncommitted changes.
+    Other modes list its callees or references, or the impact of changing it, with the tests to run. Without a name, the
+    impact and tests modes analyze the uncommitted changes.
     """
 
     name: UnitName | None = None
@@ -94,7 +98,7 @@ class FindCallees(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
 
 
 class FindReferences(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
-    """List every use of a unit: calls, reads, writes, imports and subclasses."""
+    """List every use of a symbol: calls, reads, writes, imports and subclasses."""
 
     name: UnitName
     limit: Limit = ITEMS_DEFAULT
@@ -112,9 +116,9 @@ class AssessImpact(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
 
 
 class FindTests(CodeQuestion[results.CallReport], frozen=True, kw_only=True):
-    """List the tests that reach a unit or file, with a command that runs them.
+    """List the tests that reach a symbol or file, with a command that runs them.
 
-    Without a name, it lists those of the tree's uncommitted changes.
+    Without a name, it lists the tests for the uncommitted changes.
     """
 
     name: UnitName | None = None
@@ -144,14 +148,14 @@ class FindCycles(CodeQuestion[results.CycleReport], frozen=True, kw_only=True):
     deadline_factor: ClassVar[int] = 10
 
     path: TreePath | None = None
-    calls: Annotated[bool, Meta(description="Cycles of calls instead of imports.")] = False
+    calls: Annotated[bool, Meta(description="Find call cycles instead of import cycles.")] = False
     limit: Limit = ITEMS_DEFAULT
 
 
 class FindUnused(CodeQuestion[results.UnusedReport], frozen=True, kw_only=True):
-    """Find functions and classes that nothing uses, not even possibly.
+    """Find functions and classes with no known or possible use.
 
-    Entry points, tests, overrides and decorated units are not reported. Exports are listed apart.
+    Entry points, tests, overrides and decorated symbols are not reported. Exported symbols are listed separately.
     """
 
     deadline_factor: ClassVar[int] = 10
@@ -161,30 +165,32 @@ class FindUnused(CodeQuestion[results.UnusedReport], frozen=True, kw_only=True):
 
 
 class FindCallPaths(CodeQuestion[results.PathReport], frozen=True, kw_only=True):
-    """Find the chains of calls from one unit to another, the shortest first."""
+    """Find the call chains from one symbol to another, shortest first."""
 
     source: UnitName
     target: UnitName
     depth: Depth = 10
-    limit: Annotated[int, Meta(description="The most chains.", ge=1, le=100)] = 5
+    limit: Annotated[int, Meta(description="Maximum number of chains.", ge=1, le=100)] = 5
 
 
 class DrawCodeGraph(CodeQuestion[results.CodeGraph], frozen=True, kw_only=True):
     """Export the graph of calls or imports as text, DOT, JSON or Mermaid.
 
-    With a name it is the graph around that unit, file or folder; without, that of the whole tree.
+    With a name, it shows the graph around that symbol, file or folder. The default is the whole tree.
     """
 
     deadline_factor: ClassVar[int] = 60
 
     name: UnitName | None = None
-    format: Annotated[results.GraphFormat, Meta(description="The notation.")] = "text"
-    calls: Annotated[bool, Meta(description="As JSON: only {caller: [callee, ...]}, outside callees included.")] = False
-    imports: Annotated[bool, Meta(description="Imports between files instead of calls.")] = False
+    format: Annotated[results.GraphFormat, Meta(description="Output format.")] = "text"
+    calls: Annotated[
+        bool, Meta(description="Output only {caller: [callee, ...]} as JSON, including external callees.")
+    ] = False
+    imports: Annotated[bool, Meta(description="Show imports between files instead of calls.")] = False
     possible: Annotated[bool, Meta(description="Include possible edges.")] = False
-    outside: Annotated[bool, Meta(description="Include what lies outside the tree.")] = False
+    outside: Annotated[bool, Meta(description="Include symbols outside the tree.")] = False
     depth: Depth = 2
-    limit: Annotated[int, Meta(description="The most edges; all unless given.", ge=1, le=ITEMS_MAX)] | None = None
+    limit: Annotated[int, Meta(description="Maximum number of edges (default: all).", ge=1, le=ITEMS_MAX)] | None = None
 
     def check(self) -> None:
         if self.calls and self.imports:
@@ -199,9 +205,9 @@ class DrawCodeMap(CodeQuestion[results.CodeMap], frozen=True, kw_only=True):
 
 
 class DescribeEdit(CodeQuestion[results.EditNotes], frozen=True, kw_only=True):
-    """Say what the latest edit of some files touches elsewhere, and which other worktrees change that code."""
+    """Report which code the latest edit of some files affects, and which other worktrees change the same code."""
 
     paths: Annotated[
         list[_Text],
-        Meta(description="The edited files; none for those that changed last.", max_length=EDITED_FILES_MAX),
+        Meta(description="The edited files (default: those changed most recently).", max_length=EDITED_FILES_MAX),
     ]

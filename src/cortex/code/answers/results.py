@@ -1,4 +1,4 @@
-"""The results of questions about code. Clients import this module, so it imports nothing heavy."""
+"""Result types for code queries. Clients import this module, so it must not import anything slow."""
 
 from typing import Literal, TypeAlias
 
@@ -7,7 +7,7 @@ from msgspec import Struct
 from cortex.base.anchors import CodeFact
 from cortex.code.trees.model import TreeInfo
 
-# How an edge to a unit of the tree is known, the surest first.
+# The certainty of an edge to a symbol in the tree, from most to least certain.
 Sureness: TypeAlias = Literal["certain", "argument", "possible"]
 CallMode: TypeAlias = Literal["callers", "callees", "references", "impact", "tests"]
 ShowMode: TypeAlias = Literal["source", "definition", "outline"]
@@ -17,7 +17,7 @@ ChangeKind: TypeAlias = Literal["added", "removed", "signature", "body"]
 
 
 class EdgeCounts(Struct, frozen=True, kw_only=True):
-    """The edges that an answer found, including those that its limit leaves out."""
+    """The number of edges that a query found, including those omitted because of its limit."""
 
     certain: int = 0
     argument: int = 0
@@ -30,14 +30,14 @@ class EdgeCounts(Struct, frozen=True, kw_only=True):
 
 
 class UnparsedFile(Struct, frozen=True):
-    """A file that concerns the question and could not be parsed, wholly or in part."""
+    """A file that is relevant to the query but could not be fully parsed."""
 
     path: str
     reason: str
 
 
 class CodeAnswer(Struct, frozen=True, kw_only=True):
-    """What every answer has. It is `partial` if its deadline passed; `omitted` counts the items beyond its limit."""
+    """The fields common to all results. `partial` means the deadline passed; `omitted` counts items over the limit."""
 
     tree: TreeInfo
     edges: EdgeCounts = EdgeCounts()
@@ -48,7 +48,7 @@ class CodeAnswer(Struct, frozen=True, kw_only=True):
 
 
 class UnitLocation(Struct, frozen=True, kw_only=True):
-    """A unit and where it is. `qualified_name` is the name within its file, and empty for the file itself."""
+    """A symbol and its location. `qualified_name` is its name within the file, and is empty for the file itself."""
 
     name: str
     qualified_name: str
@@ -59,12 +59,12 @@ class UnitLocation(Struct, frozen=True, kw_only=True):
 
     @property
     def address(self) -> str:
-        """A name for it that every question accepts."""
+        """A name for the symbol that every query accepts."""
         return f"{self.path}:{self.qualified_name}" if self.qualified_name else self.path
 
 
 class UnitDetails(UnitLocation, frozen=True, kw_only=True):
-    """A definition. `depth` is its nesting in an outline; `source`, if asked for, starts at `source_line`."""
+    """A definition. `depth` is its nesting level in an outline. `source`, if requested, starts at `source_line`."""
 
     signature: str
     parameters: list[str]
@@ -76,7 +76,7 @@ class UnitDetails(UnitLocation, frozen=True, kw_only=True):
     depth: int = 0
     source: str | None = None
     source_line: int | None = None
-    # The first line that the token budget left out.
+    # The first line that was omitted to fit the token budget.
     next_line: int | None = None
 
 
@@ -90,9 +90,9 @@ class UnitListing(CodeAnswer, frozen=True, kw_only=True):
 
 
 class RelatedUnit(UnitLocation, frozen=True, kw_only=True):
-    """A unit `depth` edges from the one asked about. `via` is the address of the unit at the edge's other end.
+    """A symbol `depth` edges away from the queried one. `via` is the address at the other end of the edge.
 
-    `at_lines` are the lines of the calls or uses, in the calling file, and `code` is the text of the first.
+    `at_lines` are the lines of the calls or uses in the calling file, and `code` is the text of the first one.
     """
 
     certainty: Sureness
@@ -104,7 +104,7 @@ class RelatedUnit(UnitLocation, frozen=True, kw_only=True):
 
 
 class OutsideName(Struct, frozen=True, kw_only=True):
-    """Something that is called, extended or imported, and is not in the tree. Unless `resolved`, it is unknown."""
+    """A called, extended or imported name that is not in the tree. If `resolved` is false, its origin is unknown."""
 
     name: str
     via: str
@@ -112,20 +112,20 @@ class OutsideName(Struct, frozen=True, kw_only=True):
 
 
 class ChangedUnit(UnitLocation, frozen=True, kw_only=True):
-    """A unit that differs between two versions of a file. A removed unit has its former lines."""
+    """A symbol that differs between two versions of a file. A removed symbol has its old line numbers."""
 
     change: ChangeKind
 
 
 class ChangeRisk(Struct, frozen=True):
-    """How much a change may break, and why."""
+    """The risk level of a change, with the reasons for it."""
 
     level: RiskLevel
     reasons: list[str]
 
 
 class CallReport(CodeAnswer, frozen=True, kw_only=True):
-    """What is connected to `units` by calls and uses. The parts that `mode` does not ask for are None."""
+    """The calls and uses related to `units`. Fields that do not apply to `mode` are None."""
 
     mode: CallMode
     units: list[UnitLocation]
@@ -143,7 +143,7 @@ class CallReport(CodeAnswer, frozen=True, kw_only=True):
 
 
 class TypeHierarchy(CodeAnswer, frozen=True, kw_only=True):
-    """The bases and subtypes of classes. For methods: those that they override, and those that override them."""
+    """The bases and subtypes of classes, or the overridden and overriding versions of methods."""
 
     units: list[UnitLocation]
     bases: list[RelatedUnit]
@@ -152,7 +152,7 @@ class TypeHierarchy(CodeAnswer, frozen=True, kw_only=True):
 
 
 class FileDependency(Struct, frozen=True, kw_only=True):
-    """`path` imports or calls into `target`, first at `line`."""
+    """An import or call from the file `path` into `target`. `line` is its first occurrence."""
 
     path: str
     target: str
@@ -161,7 +161,7 @@ class FileDependency(Struct, frozen=True, kw_only=True):
 
 
 class DependencyReport(CodeAnswer, frozen=True, kw_only=True):
-    """What a file or folder depends on, and what depends on it."""
+    """The dependencies and dependents of a file or folder."""
 
     path: str
     dependencies: list[FileDependency]
@@ -170,9 +170,9 @@ class DependencyReport(CodeAnswer, frozen=True, kw_only=True):
 
 
 class DependencyCycle(Struct, frozen=True, kw_only=True):
-    """Files or units that all reach each other, and a shortest loop among them.
+    """A group of files or symbols that all depend on each other, and a shortest loop among them.
 
-    It is `deferred` if every loop includes an import inside a function or for types only.
+    It is `deferred` if every loop includes an import that is type-only or inside a function.
     """
 
     members: list[str]
@@ -189,7 +189,7 @@ class CycleReport(CodeAnswer, frozen=True, kw_only=True):
 
 
 class UnusedReport(CodeAnswer, frozen=True, kw_only=True):
-    """Units that nothing in the tree uses. `exempt` counts, by reason, those that may be used from outside."""
+    """Symbols that nothing in the tree uses. `exempt` counts, by reason, those that external code may use."""
 
     units: list[UnitLocation]
     # Unused here, but other projects can import them.
@@ -200,7 +200,7 @@ class UnusedReport(CodeAnswer, frozen=True, kw_only=True):
 
 
 class CallPath(Struct, frozen=True, kw_only=True):
-    """A chain of calls, as sure as its least sure step."""
+    """A chain of calls. Its certainty is that of its least certain step."""
 
     start: UnitLocation
     steps: list[RelatedUnit]
@@ -215,7 +215,7 @@ class PathReport(CodeAnswer, frozen=True, kw_only=True):
 
 
 class CodeNode(Struct, frozen=True, kw_only=True):
-    """A unit or file in a graph. What lies outside the tree has the kind `outside` and no path."""
+    """A symbol or file in a graph. A node outside the tree has the kind `outside` and no path."""
 
     id: str
     kind: str
@@ -232,7 +232,7 @@ class CodeLink(Struct, frozen=True, gc=False):
 
 
 class CodeGraph(CodeAnswer, frozen=True, kw_only=True):
-    """A graph. `text` is its DOT or Mermaid source, and `calls` lists each caller's callees, where asked for."""
+    """A graph. If requested, `text` is its DOT or Mermaid source, and `calls` lists each caller's callees."""
 
     format: GraphFormat
     nodes: list[CodeNode]
@@ -242,17 +242,17 @@ class CodeGraph(CodeAnswer, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """Bare calls have no field that says they are partial, so the command ends as one whose time ran out."""
+        """3 (timed out) if `calls` is partial, because that output format has no `partial` field."""
         return 3 if self.partial and self.calls is not None else 0
 
 
 class CodeMap(CodeAnswer, frozen=True, kw_only=True):
-    """An overview within a token budget, which names its tree itself. `text` is empty if the tree has no code."""
+    """An overview within a token budget. `text` includes the tree's name, or is empty if the tree has no code."""
 
     text: str
 
 
 class EditNotes(CodeAnswer, frozen=True, kw_only=True):
-    """At most two lines about an edit: what it touches elsewhere, and who else changes that code."""
+    """At most two lines about an edit: the code that it affects, and other worktrees that change the same code."""
 
     lines: list[str]

@@ -1,4 +1,4 @@
-"""Steps between named units, made from the resolver's edges, and walks along them."""
+"""Steps between named symbols, built from the resolver's edges, and graph walks over them."""
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Sequence
@@ -16,13 +16,13 @@ WALKED_UNITS_MAX = 2_000
 # A name such as `get` has hundreds of possible callers. Following them all would reach the whole tree.
 GUESSES_FOLLOWED_MAX = 10
 _CODE_CHARS_MAX = 100
-# Possible edges of these kinds rest on more than a name.
+# Possible edges of these kinds have more evidence than a matching name.
 _REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload")
 _GUESSES_NOTE = "Possible edges of very common names were not followed further."
 
 
 class UnitStep(NamedTuple):
-    """`unit` is reached from the unit at the address `via`, by code at `lines` of the file `site`."""
+    """A step from the address `via` to `unit`, caused by the code at `lines` of the file `site`."""
 
     unit: UnitId
     via: str
@@ -34,27 +34,27 @@ class UnitStep(NamedTuple):
 
     @property
     def doubt(self) -> int:
-        """0 for a certain step, and more for less sure ones."""
+        """The step's uncertainty: 0 if it is certain, and higher the less certain it is."""
         return CERTAINTIES.index(self.certainty)
 
     @property
     def is_guess(self) -> bool:
-        """Whether nothing but the name connects the two units."""
+        """True if only a matching name connects the two symbols."""
         return self.certainty == "possible" and self.relation not in _REASONED_RELATIONS
 
 
 def step_back(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
-    """The steps from `origin` to the sources of edges."""
+    """List the steps from `origin` to the sources of the edges."""
     return merge_edges(inquiry.locate(origin).address, ((_find_source(inquiry, edge), edge) for edge in edges))
 
 
 def step_forward(inquiry: Inquiry, origin: UnitId, edges: Iterable[CodeEdge]) -> list[UnitStep]:
-    """The steps from `origin` to those targets of edges that are in the tree."""
+    """List the steps from `origin` to the targets of the edges, except targets outside the tree."""
     return merge_edges(inquiry.locate(origin).address, ((edge.target, edge) for edge in edges if edge.target))
 
 
 def merge_edges(via: str, ends: Iterable[tuple[UnitId, CodeEdge]]) -> list[UnitStep]:
-    """One step for each unit, as sure as its surest edge, whose line comes first."""
+    """Merge the edges into one step per symbol. The most certain edge sets the step's certainty and first line."""
     groups: dict[UnitId, list[CodeEdge]] = defaultdict(list)
     for unit, edge in ends:
         groups[unit].append(edge)
@@ -67,7 +67,7 @@ def merge_edges(via: str, ends: Iterable[tuple[UnitId, CodeEdge]]) -> list[UnitS
 
 
 def list_calls_from(inquiry: Inquiry, origin: UnitId, *, whole: bool = False) -> list[CodeEdge]:
-    """The calls in a unit and its lambdas. With `whole`, also those in the members of a class or file."""
+    """List the calls in a symbol and its lambdas. With `whole`, include calls in the members of a class or file."""
     unit = inquiry.get_unit(origin)
     if unit.kind in VARIABLE_KINDS:
         outer = list_calls_from(inquiry, UnitId(origin.path, unit.parent or MODULE_UNIT))
@@ -78,12 +78,12 @@ def list_calls_from(inquiry: Inquiry, origin: UnitId, *, whole: bool = False) ->
 
 
 def is_container(inquiry: Inquiry, unit: UnitId) -> bool:
-    """Whether a question about the unit is also about its members."""
+    """Check whether a symbol is a type, file or namespace, so that a query about it also covers its members."""
     return inquiry.get_unit(unit).kind in (*TYPE_KINDS, "module", "namespace")
 
 
 def expand_containers(inquiry: Inquiry, units: Iterable[UnitId]) -> list[UnitId]:
-    """The units, with the named members of classes and files."""
+    """Return the symbols, plus the named members of any classes and files among them."""
     expanded: dict[UnitId, None] = {}
     for unit in units:
         members = inquiry.list_members(unit) if is_container(inquiry, unit) else []
@@ -94,7 +94,7 @@ def expand_containers(inquiry: Inquiry, units: Iterable[UnitId]) -> list[UnitId]
 def walk_steps(
     inquiry: Inquiry, first: list[UnitStep], follow: Callable[[UnitId], list[UnitStep]], depth: int
 ) -> list[UnitStep]:
-    """`first` and the steps beyond them, breadth first. Each is as sure as the weakest step that leads to it."""
+    """Walk breadth-first from `first`. A step is only as certain as the least certain step on the way to it."""
     steps = {(step.unit, step.via): step for step in first}
     doubts: dict[UnitId, int] = {}
     frontier = _drop_many_guesses(inquiry, first) if depth > 1 else []
@@ -104,7 +104,7 @@ def walk_steps(
             if doubts.get(origin.unit, len(CERTAINTIES)) <= origin.doubt:
                 continue
             if len(doubts) == WALKED_UNITS_MAX:
-                inquiry.notes.append(f"Cut at depth {level}, after following {WALKED_UNITS_MAX:,} units.")
+                inquiry.notes.append(f"Stopped at depth {level}, after following {WALKED_UNITS_MAX:,} symbols.")
                 return list(steps.values())
             doubts[origin.unit] = origin.doubt
             for step in _drop_many_guesses(inquiry, follow(origin.unit)):
@@ -117,7 +117,7 @@ def walk_steps(
 
 
 def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[CodeEdge]:
-    """Those edges to one unit that a walk would follow. It saves making steps of hundreds of guesses."""
+    """Drop name-only edges if a walk would skip them anyway. This avoids building hundreds of unused steps."""
     reasoned = [edge for edge in edges if edge.certainty != "possible" or edge.kind in _REASONED_RELATIONS]
     if len(edges) - len(reasoned) <= GUESSES_FOLLOWED_MAX:
         return edges
@@ -126,14 +126,14 @@ def select_followed(inquiry: Inquiry, edges: Sequence[CodeEdge]) -> Sequence[Cod
 
 
 def report_steps(inquiry: Inquiry, steps: Sequence[UnitStep], limit: int, *, code: bool = False) -> list[RelatedUnit]:
-    """Count the steps as edges of the answer, and describe the nearest and surest."""
+    """Add the steps to the result's edge counts, and describe the nearest and most certain ones."""
     inquiry.edges.update(step.certainty for step in steps)
     ordered = sorted(steps, key=lambda step: (step.depth, step.doubt, step.relation == "import", step.unit))
     return [describe_step(inquiry, step, code=code) for step in inquiry.cut(ordered, limit)]
 
 
 def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> RelatedUnit:
-    """A step as answers show it; with `code`, including the text of its first line."""
+    """Convert a step to a result item. With `code`, include the source text of its first line."""
     line = "".join(inquiry.read_lines(step.site)[step.lines[0] - 1 : step.lines[0]]) if code else ""
     return RelatedUnit(
         **asdict(inquiry.locate(step.unit)),
@@ -147,7 +147,7 @@ def describe_step(inquiry: Inquiry, step: UnitStep, *, code: bool = False) -> Re
 
 
 def report_outside(inquiry: Inquiry, via: str, edges: Iterable[CodeEdge]) -> list[OutsideName]:
-    """Count and name the edges that lead to no unit of the tree."""
+    """Count and name the edges whose target is not in the tree."""
     names = sorted({(edge.name, edge.certainty) for edge in edges if edge.target is None})
     inquiry.edges.update(certainty for _, certainty in names)
     return [OutsideName(name=name or "(computed)", via=via, resolved=sure == "outside") for name, sure in names]

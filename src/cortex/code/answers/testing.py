@@ -1,4 +1,4 @@
-"""Which code is a test, and the commands that run some tests. The commands are only shown, never run."""
+"""Test detection, and building the commands that run selected tests. The commands are shown but never run."""
 
 import posixpath
 import re
@@ -13,7 +13,7 @@ from cortex.code.index.view import IndexedTree
 from cortex.code.trees import paths
 from cortex.code.units import CALLABLE_KINDS, Unit
 
-# With more tests a command names their files, and with more files it runs the whole suite.
+# With more tests than this, a command lists files instead. With too many files, it runs the whole suite.
 NAMED_TESTS_MAX = 6
 NAMED_FILES_MAX = 40
 
@@ -30,27 +30,27 @@ _SCRIPT_RUNNERS = {
     b'"test"': "npm test --",
 }
 
-# From tests, with paths relative to their project, and the name and content of its manifest, to a command.
+# Builds a command from tests (with paths relative to their project) and the name and content of the manifest.
 _Runner = Callable[[Sequence[UnitLocation], str, bytes], list[str]]
 
 
 def is_test_file(path: str) -> bool:
-    """Whether a test runner would collect the file by its name."""
+    """Check whether a test runner would collect the file, judging by its name."""
     return _TEST_FILE.search(path) is not None and not ("src/main/" in path and path.endswith((".java", ".kt")))
 
 
 def is_test_code(path: str) -> bool:
-    """Whether the file holds tests or supports them."""
+    """Check whether a file contains tests or test helpers."""
     return is_test_file(path) or _TEST_FOLDER.search(path) is not None
 
 
 def is_fixture(unit: Unit) -> bool:
-    """Whether pytest passes the unit's result to the tests that have a parameter of its name."""
+    """Check whether a symbol is a pytest fixture."""
     return any("fixture" in name and "usefixtures" not in name for name in unit.decorators)
 
 
 def is_test_case(path: str, unit: Unit) -> bool:
-    """Whether a test runner calls the unit as a test."""
+    """Check whether a test runner would run the symbol as a test."""
     if unit.kind not in CALLABLE_KINDS or is_fixture(unit):
         return False
     is_named = _TEST_NAME.match(unit.name) is not None and is_test_code(path)
@@ -58,7 +58,7 @@ def is_test_case(path: str, unit: Unit) -> bool:
 
 
 def build_commands(view: IndexedTree, tests: Iterable[UnitLocation]) -> list[str]:
-    """One command for each project that has some of the tests, to be run from the root of the tree."""
+    """Build one test command per project, to be run from the root of the tree."""
     projects: dict[tuple[_Runner, str], list[UnitLocation]] = defaultdict(list)
     for test in tests:
         if known := _RUNNERS.get(view.language(test.path) or ""):
@@ -76,7 +76,7 @@ def build_commands(view: IndexedTree, tests: Iterable[UnitLocation]) -> list[str
 
 
 def _protect_path(path: str) -> str:
-    """A path that no program takes for an option."""
+    """Prefix a path with `./` if a program could mistake it for an option."""
     return f"./{path}" if path.startswith(("-", "@")) else path
 
 
@@ -95,60 +95,60 @@ def _list_classes(tests: Sequence[UnitLocation]) -> list[str]:
     return sorted(classes) if len(classes) <= NAMED_FILES_MAX else []
 
 
-def _run_python(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
-    # pytest refuses the id of a nested function, or of a method of a mixin.
+def _build_python_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+    # pytest rejects the id of a nested function or of a mixin's method.
     have_ids = all(re.fullmatch(r"(Test\w*\.)*test\w*", test.qualified_name) for test in tests)
     ids = sorted({f"{test.path}::{test.qualified_name.replace('.', '::')}" for test in tests})
     return ["python", "-m", "pytest", *(ids if have_ids and _list_names(tests) else _list_files(tests))]
 
 
-def _run_script(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+def _build_javascript_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
     runner = next((command for sign, command in _SCRIPT_RUNNERS.items() if sign in content), "node --test")
     return [*runner.split(), *_list_files(tests)]
 
 
-def _run_go(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+def _build_go_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
     packages, names = sorted({f"./{paths.parent(path)}" for path in _list_files(tests)}), _list_names(tests)
     return ["go", "test", *(packages or ["./..."]), *(["-run", f"^({'|'.join(names)})$"] if names else [])]
 
 
-def _run_rust(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+def _build_rust_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
     names = _list_names(tests)
     return ["cargo", "test", *(["--", *names] if names else [])]
 
 
-def _run_jvm(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+def _build_jvm_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
     classes = [name.replace(".", "$") for name in _list_classes(tests)]
     if "gradle" in manifest:
         return ["gradle", "test", *(word for name in classes for word in ("--tests", name))]
     return ["mvn", "test", *([f"-Dtest={','.join(classes)}"] if classes else [])]
 
 
-def _run_dotnet(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+def _build_dotnet_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
     chosen = "|".join(f"FullyQualifiedName~{name.rpartition('.')[2]}" for name in _list_classes(tests))
     return ["dotnet", "test", *(["--filter", chosen] if chosen else [])]
 
 
-def _run_ruby(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+def _build_ruby_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
     bundler, files = ["bundle", "exec"] if manifest else [], _list_files(tests)
     if any(test.path.endswith("_spec.rb") for test in tests):
         return [*bundler, "rspec", *files]
     return [*bundler, *(["ruby", "-Ilib", "-Itest", *files] if len(files) == 1 else ["rake", "test"])]
 
 
-def _run_php(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
+def _build_php_command(tests: Sequence[UnitLocation], manifest: str, content: bytes) -> list[str]:
     chosen = "|".join(name.rpartition(".")[2] for name in _list_classes(tests))
     return ["vendor/bin/phpunit", *(["--filter", chosen] if chosen else [])]
 
 
-# By language: its runner, and the files that mark the folder to run it in.
+# For each language: its command builder, and the manifest files that mark a project's folder.
 _RUNNERS: dict[str, tuple[_Runner, tuple[str, ...]]] = {
-    "python": (_run_python, ("pyproject.toml", "setup.py", "pytest.ini")),
-    **dict.fromkeys(("javascript", "typescript", "tsx"), (_run_script, ("package.json",))),
-    "go": (_run_go, ("go.mod",)),
-    "rust": (_run_rust, ("Cargo.toml",)),
-    **dict.fromkeys(("java", "kotlin"), (_run_jvm, ("pom.xml", "build.gradle", "build.gradle.kts"))),
-    "csharp": (_run_dotnet, ()),
-    "ruby": (_run_ruby, ("Gemfile",)),
-    "php": (_run_php, ("composer.json",)),
+    "python": (_build_python_command, ("pyproject.toml", "setup.py", "pytest.ini")),
+    **dict.fromkeys(("javascript", "typescript", "tsx"), (_build_javascript_command, ("package.json",))),
+    "go": (_build_go_command, ("go.mod",)),
+    "rust": (_build_rust_command, ("Cargo.toml",)),
+    **dict.fromkeys(("java", "kotlin"), (_build_jvm_command, ("pom.xml", "build.gradle", "build.gradle.kts"))),
+    "csharp": (_build_dotnet_command, ()),
+    "ruby": (_build_ruby_command, ("Gemfile",)),
+    "php": (_build_php_command, ("composer.json",)),
 }

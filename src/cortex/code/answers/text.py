@@ -1,4 +1,4 @@
-"""Answers as lines of text, the same for people and models. Source always stands behind a `|`, as quoted data."""
+"""Text formatting of query results, for both people and models. Source is always quoted after a `|`."""
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -33,7 +33,7 @@ _RELATION_WORDS = {
 
 
 def format_answer(answer: CodeAnswer) -> list[str]:
-    """The lines of any answer but a graph, within its token budget if it has one."""
+    """Format any result except a graph, within its token budget if it has one."""
     if isinstance(answer, results.CodeMap):
         return answer.text.split("\n") if answer.text else ["No code found.", *format_footer(answer)]
     lines = format_uncut(answer)
@@ -43,7 +43,7 @@ def format_answer(answer: CodeAnswer) -> list[str]:
 
 
 def format_uncut(answer: CodeAnswer) -> list[str]:
-    """The lines of an answer, whatever its budget."""
+    """Format a result, ignoring its token budget."""
     body = [escape_line(line) for line in _FORMATTERS[type(answer)](answer)]
     if isinstance(answer, UnitListing) and (answer.max_tokens or _TIGHT_TOKENS) < _TIGHT_TOKENS:
         return [*body, *format_footer(answer)[:-1], f"Tree: {label(answer.tree.name)}"]
@@ -51,12 +51,12 @@ def format_uncut(answer: CodeAnswer) -> list[str]:
 
 
 def format_footer(answer: CodeAnswer, *, with_edges: bool = True) -> list[str]:
-    """What limits an answer, how sure it is, and which tree it is about."""
+    """Format a result's caveats, edge counts and tree."""
     lines = list(answer.notes)
     if answer.omitted:
         lines.append(f"{answer.omitted:,} more not shown: over the limit or token budget.")
     if answer.partial:
-        lines.append("Partial: the deadline passed. Ask again, or with a longer deadline.")
+        lines.append("Partial result: the deadline passed. Try again, or set a longer deadline.")
     if answer.unparsed:
         lines.append(f"Not fully parsed: {join_some([f'{file.path} ({file.reason})' for file in answer.unparsed])}.")
     if with_edges and not isinstance(answer, UnitListing | results.CodeMap):
@@ -69,57 +69,59 @@ def format_footer(answer: CodeAnswer, *, with_edges: bool = True) -> list[str]:
 
 
 def format_graph(graph: CodeGraph) -> list[str]:
-    """A graph alone, so that it can be piped. Its footer goes to standard error."""
+    """Format a graph without its footer, so that it can be piped. The footer goes to standard error."""
     if graph.text is not None:
         return graph.text.split("\n")
     if graph.format == "json":
         return [msgspec.json.encode(select_graph_json(graph)).decode()]
     calls = [f"{caller} -> {callee}" for caller, callees in (graph.calls or {}).items() for callee in callees]
-    links = [f"{link.source} -> {link.target}{_remark(_CERTAINTY_WORDS.get(link.certainty))}" for link in graph.links]
+    links = [
+        f"{link.source} -> {link.target}{_format_remark(_CERTAINTY_WORDS.get(link.certainty))}" for link in graph.links
+    ]
     return [escape_line(line) for line in calls or links]
 
 
 def select_graph_json(graph: CodeGraph) -> object:
-    """What `--json` prints of a graph."""
+    """Return the part of a graph that `--json` prints."""
     return graph if graph.calls is None else graph.calls
 
 
 def escape_line(line: str) -> str:
-    """Escape whatever could begin another line, hide text or steer a terminal. Tabs stay."""
+    """Escape characters that could start a new line, hide text or control a terminal. Tabs are unchanged."""
     if line.isprintable():
         return line
     return "".join(c if c.isprintable() or c == "\t" else c.encode("unicode_escape").decode() for c in line)
 
 
 def escape_closing_tags(text: str) -> str:
-    """For text that hooks push: hosts wrap it in a tag, which a path or the title of a test must not close."""
+    """Escape `</` in hook output. Clients wrap that output in a tag, which a path or test title must not close."""
     return text.replace("</", "<\\/")
 
 
-def join_some(names: Sequence[str], most: int = _NAMES_MAX) -> str:
-    """The first names, and how many more there are."""
-    return ", ".join(names[:most]) + (f" and {len(names) - most:,} more" if len(names) > most else "")
+def join_some(names: Sequence[str], limit: int = _NAMES_MAX) -> str:
+    """Join the first `limit` names, and say how many more there are."""
+    return ", ".join(names[:limit]) + (f" and {len(names) - limit:,} more" if len(names) > limit else "")
 
 
 def format_name(unit: results.UnitLocation) -> str:
-    """A unit's name, quoted where it is free text, such as a heading or the title of a test."""
+    """Format a symbol's name, quoting free text such as a heading or a test title."""
     # The titles of the enclosing test suites would take the whole line.
     name = unit.name if '("' in unit.qualified_name else unit.qualified_name
     return label(name.replace('"', "'"), 120) if name else "(top level)"
 
 
-def _remark(*words: str | None) -> str:
+def _format_remark(*words: str | None) -> str:
     return f" ({', '.join(filter(None, words))})" if any(words) else ""
 
 
-def _say_none(answer: CodeAnswer, things: str) -> str:
-    """The sentence for an empty answer, which claims nothing unless all of the code was read."""
+def _format_empty_result(answer: CodeAnswer, things: str) -> str:
+    """Describe an empty result. It says that there are none only if all of the code was analyzed."""
     if answer.partial or answer.unparsed:
-        return f"Unknown whether there are {things}: none in the code that could be followed."
+        return f"Unknown whether there are {things}: none were found in the code that could be analyzed."
     return f"No {things}."
 
 
-def _name_units(units: Iterable[results.UnitLocation]) -> str:
+def _format_addresses(units: Iterable[results.UnitLocation]) -> str:
     return join_some(list(dict.fromkeys(unit.address for unit in units)))
 
 
@@ -136,7 +138,7 @@ def _format_units(listing: UnitListing) -> Iterator[str]:
             yield from _format_definition(unit)
         return
     if not listing.units and not listing.omitted:
-        yield _say_none(listing, "definitions")
+        yield _format_empty_result(listing, "definitions")
     for path, units in groupby(listing.units, lambda unit: unit.path):
         yield path
         for unit in units:
@@ -152,7 +154,7 @@ def _format_span(unit: results.UnitLocation) -> str:
 
 def _format_definition(unit: UnitDetails) -> Iterator[str]:
     name = f" {unit.kind} {format_name(unit)}" if unit.qualified_name else ""
-    yield f"{unit.path}:{_format_span(unit)}{name}{_remark(f'complexity {unit.complexity}' * (unit.complexity > 1))}"
+    yield f"{unit.path}:{_format_span(unit)}{name}{_format_remark(f'complexity {unit.complexity}' * (unit.complexity > 1))}"
     if unit.source is not None:
         numbered = enumerate(unit.source.split("\n"), unit.source_line or unit.line)
         yield from (f"{number}| {line}" if line else f"{number}|" for number, line in numbered)
@@ -161,14 +163,14 @@ def _format_definition(unit: UnitDetails) -> Iterator[str]:
         yield from (f"| {line}" for line in (*decorators, unit.signature) if line)
         yield from (f"|   {line}".rstrip() for line in unit.docstring.splitlines())
     if unit.next_line is not None:
-        yield f"Cut: go on from line {unit.next_line}{' with more tokens' * (unit.source is None)}."
+        yield f"Truncated: continue from line {unit.next_line}{' with more tokens' * (unit.source is None)}."
 
 
 def _format_related(unit: RelatedUnit, *, defined: bool = False, via: bool = False) -> str:
-    """One line: where the unit uses the other one, or with `defined` where it is defined."""
+    """Format one line with the location of the use, or with `defined`, of the symbol's definition."""
     lines = [unit.line] if defined or not unit.at_lines else unit.at_lines
     place = ",".join(map(str, lines[:_NAMES_MAX])) + ",…" * (len(lines) > _NAMES_MAX)
-    remark = _remark(_CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))
+    remark = _format_remark(_CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))
     through = f" -> {label(unit.via.partition(':')[2] or unit.via, 120)}" if via and unit.via else ""
     return f"  {unit.path}:{place} {format_name(unit)}{through}{remark}" + (f" | {unit.code}" if unit.code else "")
 
@@ -193,14 +195,14 @@ def _format_calls(report: CallReport) -> Iterator[str]:
     if report.mode in ("impact", "tests"):
         yield from _format_impact(report)
         return
-    # The counts decide, since a face may have shortened the lists.
+    # Check the counts instead of the lists, which an interface such as MCP may have shortened.
     if not report.edges.total and report.mode != "callees" and report.notes and not (report.partial or report.unparsed):
         verb = "call" if report.mode == "callers" else "use"
-        yield f"Nothing in this tree is known to {verb} {_name_units(report.units)}."
+        yield f"Nothing in this tree is known to {verb} {_format_addresses(report.units)}."
     elif not report.edges.total:
-        yield _say_none(report, f"{report.mode} of {_name_units(report.units)}")
+        yield _format_empty_result(report, f"{report.mode} of {_format_addresses(report.units)}")
     elif len(report.units) > 1:
-        yield f"{len(report.units):,} matches: {_name_units(report.units)}"
+        yield f"{len(report.units):,} matches: {_format_addresses(report.units)}"
     yield from _format_groups("Callers of", report.callers)
     yield from _format_groups("Callees of", report.callees, defined=True)
     yield from _format_groups(
@@ -211,11 +213,11 @@ def _format_calls(report: CallReport) -> Iterator[str]:
 
 def _format_impact(report: CallReport) -> Iterator[str]:
     if report.changes is None:
-        yield f"{report.mode.capitalize()} of {_name_units(report.units)}, to depth {report.depth}"
+        yield f"{report.mode.capitalize()} of {_format_addresses(report.units)}, to depth {report.depth}"
     elif report.changes:
         yield f"Uncommitted changes: {join_some([f'{unit.address} ({unit.change})' for unit in report.changes])}"
     else:
-        yield _say_none(report, "uncommitted changes to code")
+        yield _format_empty_result(report, "uncommitted changes to code")
         return
     if report.risk is not None:
         yield f"Risk: {report.risk.level} ({'; '.join(report.risk.reasons)})"
@@ -238,7 +240,7 @@ def _format_tests(tests: Sequence[RelatedUnit]) -> Iterator[str]:
 
 def _format_hierarchy(hierarchy: results.TypeHierarchy) -> Iterator[str]:
     if not hierarchy.edges.total:
-        yield _say_none(hierarchy, f"bases, subtypes or overrides of {_name_units(hierarchy.units)}")
+        yield _format_empty_result(hierarchy, f"bases, subtypes or overrides of {_format_addresses(hierarchy.units)}")
     for heading, relation, units in (
         ("Bases of", "inherit", hierarchy.bases),
         ("Base methods of", "override", hierarchy.bases),
@@ -252,7 +254,7 @@ def _format_hierarchy(hierarchy: results.TypeHierarchy) -> Iterator[str]:
 
 def _format_dependencies(report: results.DependencyReport) -> Iterator[str]:
     if not report.edges.total:
-        yield _say_none(report, f"dependencies or dependents of {report.path}")
+        yield _format_empty_result(report, f"dependencies or dependents of {report.path}")
     for heading, links in (("Dependencies", report.dependencies), ("Dependents", report.dependents)):
         if links:
             yield f"{heading} of {report.path}:"
@@ -260,7 +262,7 @@ def _format_dependencies(report: results.DependencyReport) -> Iterator[str]:
             ends = [f"{link.path}:{link.line}"] * (link.path != report.path) + [link.target] * (
                 link.target != report.path
             )
-            yield f"  {' -> '.join(ends)}{_remark(f'depth {link.depth}' * (link.depth > 1))}"
+            yield f"  {' -> '.join(ends)}{_format_remark(f'depth {link.depth}' * (link.depth > 1))}"
     yield from _format_outside(report.outside)
 
 
@@ -268,18 +270,18 @@ def _format_cycles(report: results.CycleReport) -> Iterator[str]:
     if report.total:
         yield f"{counted(report.total, 'cycle')} of {report.relation}:"
     else:
-        yield _say_none(report, f"cycles of {report.relation}")
+        yield _format_empty_result(report, f"cycles of {report.relation}")
     for cycle in report.cycles:
-        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{_remark('not at load time' * cycle.deferred)}"
+        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{_format_remark('not at load time' * cycle.deferred)}"
         if others := sorted({*cycle.members} - {*cycle.loop}):
             yield f"    also involves {join_some(others)}"
 
 
 def _format_unused(report: results.UnusedReport) -> Iterator[str]:
     if report.total:
-        yield f"Not used in this tree ({report.total:,} of {counted(report.checked, 'unit')}):"
+        yield f"Not used in this tree ({report.total:,} of {counted(report.checked, 'symbol')}):"
     else:
-        yield _say_none(report, "unused functions or classes")
+        yield _format_empty_result(report, "unused functions or classes")
     for units, remark in ((report.units, ""), (report.exported, " (exported: other projects may use it)")):
         yield from (f"  {unit.path}:{_format_span(unit)} {unit.kind} {format_name(unit)}{remark}" for unit in units)
     if report.exempt:
@@ -288,12 +290,12 @@ def _format_unused(report: results.UnusedReport) -> Iterator[str]:
 
 def _format_paths(report: results.PathReport) -> Iterator[str]:
     if not report.edges.total:
-        yield _say_none(report, f"paths of at most {counted(report.depth, 'call')}")
+        yield _format_empty_result(report, f"paths of at most {counted(report.depth, 'call')}")
     for path in report.paths:
         names = " -> ".join(format_name(unit) for unit in (path.start, *path.steps))
-        yield names + _remark(_CERTAINTY_WORDS.get(path.certainty))
+        yield names + _format_remark(_CERTAINTY_WORDS.get(path.certainty))
         for caller, step in zip((path.start, *path.steps), path.steps, strict=False):
-            yield f"  {caller.path}:{step.at_lines[0]}{_remark(_CERTAINTY_WORDS.get(step.certainty))} | {step.code}"
+            yield f"  {caller.path}:{step.at_lines[0]}{_format_remark(_CERTAINTY_WORDS.get(step.certainty))} | {step.code}"
 
 
 _FORMATTERS: dict[type[CodeAnswer], Callable[[Any], Iterator[str]]] = {

@@ -1,4 +1,4 @@
-"""Functions and classes that nothing uses. In doubt a unit counts as used, since a listed one may get deleted."""
+"""Detection of unused functions and classes. Doubtful cases count as used, because listed code may be deleted."""
 
 import re
 from collections import Counter
@@ -14,7 +14,7 @@ from cortex.code.resolve.edges import CodeEdge
 from cortex.code.syntax.decoding import decode_source
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, UnitId
 
-# A name that this many files mention for each file that defines it is taken as used, without resolving them all.
+# A name is assumed to be used, without resolving it, if this many files mention it per file that defines it.
 _MENTIONS_PER_DEFINITION = 4
 
 _ENTRY_POINTS = {"main", "Main", "init", "lambda_handler"}
@@ -22,28 +22,28 @@ _RUNTIME_METHODS = re.compile(
     r"__\w+__|__(destruct|get|set|call|invoke|toString)|operator\b.*|[^\w#$].*|constructor|initialize|method_missing"
     r"|to_s|[tT]oString|toJSON|valueOf|[eE]quals|hashCode|GetHashCode|Dispose|finalize|(read|write)(Object|Resolve|Replace)"
 )
-# Decorators and bases that do not hand a unit to other code.
+# Decorators and base classes that do not expose a symbol to other code.
 _INERT_DECORATOR = re.compile(
     r"[@#\[]*(\w+\.)*(staticmethod|classmethod|property|setter|cached_property|cache|lru_cache|dataclass|final"
     r"|(async)?contextmanager|derive|inline|must_use|Deprecated|SuppressWarnings)\b"
 )
 _INERT_BASE = re.compile(r"\b(object|ABC|Generic|Protocol|NamedTuple|TypedDict|\w*Enum|\w*Exception|Clone|Copy)$")
-# Where any name can be imported, being public says nothing about use from outside.
+# In these languages any name can be imported, so being public does not suggest external use.
 _WITHOUT_EXPORTS = {"python", "ruby"}
 _WORD = re.compile(r"\w+")
-# "charge", "billing.charge", "name = billing:charge" and Ruby's :charge; not a sentence.
+# Matches "charge", "billing.charge", "name = billing:charge" and Ruby's :charge, but not a sentence.
 _QUOTED_NAME = re.compile(r"""["'](?:[\w-]+ ?= ?)?(?:\w+[.:#@/]+)*(\w+)["']|[ (\[]:(\w+)""")
 
 
 def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
-    """Unused units, without the members of unused classes. Exports are listed apart."""
+    """Find unused symbols, omitting the members of unused classes. Exported symbols are listed separately."""
     files = [path for path in find_code_files(inquiry, question.path) if not is_test_code(path)]
     named, prefixes = _scan_texts(inquiry)
     unused: list[UnitId] = []
     covered: set[UnitId] = set()
     exempt: Counter[str] = Counter()
     checked = 0
-    # A file that is not indexed yet may use anything.
+    # Check nothing while indexing is incomplete, because an unindexed file may use any symbol.
     for unit in inquiry.until_deadline(_list_candidates(inquiry, [] if inquiry.view.info.pending else files)):
         checked += 1
         if unit in covered:
@@ -74,7 +74,7 @@ def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
 
 
 def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
-    """Why code outside the tree may call a unit without naming it; None if there is no such reason."""
+    """Return the reason why external code may call a symbol implicitly, or None if there is none."""
     unit = inquiry.get_unit(unit_id)
     members = inquiry.list_members(unit_id) if unit.kind in TYPE_KINDS else [unit_id]
     if any(is_test_case(unit_id.path, inquiry.get_unit(member)) for member in members):
@@ -99,7 +99,7 @@ def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
     if is_method and not owners:
         return "member of an object"
     bases = _list_bases(inquiry, owners + [unit_id] * (unit.kind in TYPE_KINDS))
-    # A property may replace a plain field, and a mixin the member of a class that it is mixed with.
+    # A property may override a plain field, and a mixin may override a member of a class that it is combined with.
     inherited = (one for edge in bases if owners and edge.target for one in inquiry.list_members(edge.target))
     if any(inquiry.get_unit(one).name == unit.name for one in inherited):
         return "override"
@@ -125,7 +125,7 @@ def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
         view.files_defining(definition.name)
     ):
         return True
-    # Overloads, and the getter and setter of a property, stand or fall together.
+    # Overloads, and a property's getter and setter, all count as used if one of them is.
     units = enumerate(view.units(unit.path))
     variants = [UnitId(unit.path, ordinal) for ordinal, one in units if one.qualified_name == definition.qualified_name]
     inside = set(inquiry.list_members(unit))
@@ -148,7 +148,7 @@ def _find_owning_types(inquiry: Inquiry, member: UnitId) -> list[UnitId]:
 
 
 def _list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
-    """An edge to each ancestor of the types and of the classes that they are mixed into."""
+    """List an edge to each ancestor of the types and of their direct subclasses."""
     waiting = types + [edge.source for unit in types for edge in inquiry.ask(inquiry.resolver.subclasses, unit)]
     seen, bases = set(waiting), []
     while waiting:
@@ -162,7 +162,7 @@ def _list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
 
 
 def _scan_texts(inquiry: Inquiry) -> tuple[set[str], tuple[str, ...]]:
-    """The unit names that occur where the resolver does not look, and the prefixes of computed names."""
+    """Return the symbol names that occur in strings and unanalyzed files, and the prefixes of computed names."""
     view, broken = inquiry.view, inquiry.list_broken()
     defined, named, prefixes = set(view.unit_names()), set[str](), set[str]()
     for path in inquiry.until_deadline(view.files):

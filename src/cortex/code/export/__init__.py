@@ -1,1 +1,1 @@
-"""A tree's files, units and dependencies in pages, for copies of the code graph in other databases."""
+"""Paged export of a tree's files, symbols and dependencies, for copying the code graph to other databases."""

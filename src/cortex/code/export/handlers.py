@@ -1,4 +1,4 @@
-"""The handlers of export jobs. Dependencies come from the functions that answer `impact`, so the two agree."""
+"""Handlers of the export jobs. They find dependencies with the same functions as `impact`, so that both agree."""
 
 import hashlib
 import math
@@ -28,17 +28,17 @@ from cortex.code.workspaces.access import OpenedTree, ask_tree
 
 PAGE_ITEMS = 2_000
 PAGE_SECONDS = 0.25
-# Outside the worker no other question waits, and each page costs a scan of the folder.
+# Pages are larger outside the worker, where no other query is waiting and each page requires a folder scan.
 INLINE_PAGE_SECONDS = 2.0
 
 
 def read_stamps(ctx: JobContext, job: jobs.ReadExportStamps) -> jobs.ExportStamps:
-    """Refresh the tree, and stamp it."""
+    """Refresh the tree and return its change stamps."""
     return ask_tree(ctx, job, _make_stamps)
 
 
 def export_sources(ctx: JobContext, job: jobs.ExportSources) -> jobs.SourcePage:
-    """A page ends with the file that fills it."""
+    """Export the next page of files. A file is never split across pages."""
 
     def read_page(opened: OpenedTree) -> jobs.SourcePage:
         stamps, files, items = _make_stamps(opened), [], 0
@@ -53,7 +53,7 @@ def export_sources(ctx: JobContext, job: jobs.ExportSources) -> jobs.SourcePage:
 
 
 def export_dependencies(ctx: JobContext, job: jobs.ExportDependencies) -> jobs.DependencyPage:
-    """A page ends with the unit that fills it or uses up its time."""
+    """Export the next page of dependencies, ending after the symbol that reaches the item or time limit."""
 
     def read_page(opened: OpenedTree) -> jobs.DependencyPage:
         inquiry, stamp = Inquiry(opened, math.inf, ctx.check_cancelled), _stamp_tree(opened)
@@ -78,7 +78,7 @@ def _stamp_tree(opened: OpenedTree) -> str:
 def _make_stamps(opened: OpenedTree) -> jobs.ExportStamps:
     db, workspace, tree = opened.view.db, opened.workspace, _stamp_tree(opened)
     vector_id, model = next(db.execute("SELECT id, model FROM text_vector ORDER BY id DESC LIMIT 1"), (0, None))
-    # A version's author and omission are set after its row is written, so the last id would not be enough.
+    # A version's `author` and `omitted` are set after its row is inserted, so the last id would miss changes.
     [(versions,)] = workspace.work_db.execute(
         "SELECT group_concat(concat_ws(' ', v.id, v.author, v.cause, v.omitted))"
         " FROM tree AS t JOIN version AS v ON v.tree = t.id WHERE t.name = ?",
@@ -144,13 +144,13 @@ def _list_dependencies(
         is_followed = direct and not is_test_case(target.path, inquiry.get_unit(target))
         further = list_further_users(inquiry, target) if is_followed else []
     transitive = {step.unit for step in further if step.certainty != "possible"}
-    # Otherwise every method named `get` would have an edge from every call of a `get` on an unknown object.
+    # Drop name-only edges if there are many, or every `get` method would be linked to every unresolved `get` call.
     if sum(step.is_guess for step in direct) > GUESSES_FOLLOWED_MAX:
         direct = [step for step in direct if not step.is_guess]
-    surest = {step.unit: step for step in sorted(direct, key=lambda step: -step.doubt)}
+    most_certain = {step.unit: step for step in sorted(direct, key=lambda step: -step.doubt)}
     return [
         jobs.UnitDependency(locate(user), locate(target), step.relation, step.certainty, step.lines, user in transitive)
-        for user, step in surest.items()
+        for user, step in most_certain.items()
     ]
 
 

@@ -1,4 +1,4 @@
-"""The jobs that read a whole tree page by page. Each page is short, so that questions are answered in between."""
+"""Jobs that export a tree page by page. Pages are short, so that queries can run between them."""
 
 from msgspec import Struct
 
@@ -8,7 +8,7 @@ from cortex.code.versions.model import FileVersion
 
 
 class UnitAddress(Struct, frozen=True):
-    """Names a unit across edits of its file. `occurrence` counts the units of one name, such as overloads."""
+    """A symbol's identity, stable across edits. `occurrence` distinguishes symbols of one name, such as overloads."""
 
     path: str
     qualified_name: str
@@ -16,12 +16,12 @@ class UnitAddress(Struct, frozen=True):
 
     @property
     def position(self) -> str:
-        """Sorts the units of a tree, file by file."""
+        """A sort key that orders a tree's symbols by file."""
         return f"{self.path}\0{self.qualified_name}\0{self.occurrence}"
 
 
 class ExportedUnit(Struct, frozen=True):
-    """A unit with its vector, of one signed byte per dimension."""
+    """A symbol and its embedding vector, with one signed byte per dimension."""
 
     address: UnitAddress
     unit: Unit
@@ -30,7 +30,7 @@ class ExportedUnit(Struct, frozen=True):
 
 
 class ExportedSource(Struct, frozen=True):
-    """A path of the tree. A deleted file has versions but no blob."""
+    """A file in the tree. A deleted file has versions but no blob."""
 
     path: str
     blob: str | None
@@ -40,7 +40,7 @@ class ExportedSource(Struct, frozen=True):
 
 
 class UnitDependency(Struct, frozen=True):
-    """`source` uses `target`. It is `transitive` if impact follows it, as a sure edge, beyond the first step."""
+    """A use of `target` by `source`. It is `transitive` if impact analysis follows it past the first step as certain."""
 
     source: UnitAddress
     target: UnitAddress
@@ -51,7 +51,7 @@ class UnitDependency(Struct, frozen=True):
 
 
 class ExportStamps(Struct, frozen=True):
-    """Values that change whenever the pages of files, or of dependencies, would."""
+    """Values that change whenever the exported files or dependencies change."""
 
     files: str
     dependencies: str
@@ -59,7 +59,7 @@ class ExportStamps(Struct, frozen=True):
 
 
 class SourcePage(Struct, frozen=True):
-    """Files in the order of their paths. The next page starts after `last`, which is None on the final one."""
+    """A page of files, sorted by path. The next page starts after `last`, which is None on the final page."""
 
     stamp: str
     last: str | None
@@ -68,7 +68,7 @@ class SourcePage(Struct, frozen=True):
 
 
 class DependencyPage(Struct, frozen=True):
-    """Dependencies in the order of their targets' positions; otherwise like `SourcePage`."""
+    """A page of dependencies, sorted by target position. Paging works as in `SourcePage`."""
 
     stamp: str
     last: str | None
@@ -76,16 +76,16 @@ class DependencyPage(Struct, frozen=True):
 
 
 class ReadExportStamps(TreeJob[ExportStamps], frozen=True, kw_only=True):
-    """Tell whether a copy of the tree is still current."""
+    """Read the stamps that show whether a copy of the tree is up to date."""
 
 
 class ExportSources(TreeJob[SourcePage], frozen=True, kw_only=True):
-    """Read the files after a path, with their versions and units."""
+    """Read the files after the path `after`, with their versions and symbols."""
 
     after: str = ""
 
 
 class ExportDependencies(TreeJob[DependencyPage], frozen=True, kw_only=True):
-    """Read what depends on the units after a position."""
+    """Read the uses of the symbols after the position `after`."""
 
     after: str = ""

@@ -1,1 +1,1 @@
-"""The intermediate form into which every language is lowered, and the builder that makes it."""
+"""The intermediate representation (IR, `form` in names) that every language is lowered to, and its builder."""

@@ -1,4 +1,4 @@
-"""Reads the names in an expression without evaluating it."""
+"""Helpers that read the names in an expression without evaluating it."""
 
 from collections.abc import Callable
 
@@ -10,7 +10,7 @@ ReadExpression = Callable[[int], ex.Expression]
 
 
 def last_name(read: ReadExpression, index: int) -> str:
-    """The name by which an expression refers to something: `b` for `a.b`, `a.b[0]` and `a.b()`. May be empty."""
+    """Return an expression's last name, such as `b` for `a.b`, `a.b[0]` and `a.b()`, or "" if it has none."""
     for _ in range(_STEPS_MAX):
         match read(index):
             case ex.NameExpr(name=name) | ex.AttributeExpr(name=name) | ex.ImportExpr(name=name):
@@ -28,7 +28,7 @@ def last_name(read: ReadExpression, index: int) -> str:
 
 
 def access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, list[str]] | None:
-    """Split `a.b["c"]` into its variable and the steps `a`, `.b`, `['c']`. None unless every key is a constant."""
+    """Split `a.b["c"]` into its variable and the steps `a`, `.b`, `['c']`. Return None if a key is not constant."""
     steps: list[str] = []
     for _ in range(_STEPS_MAX):
         expression = read(index)
@@ -45,5 +45,5 @@ def access_path(read: ReadExpression, index: int) -> tuple[ex.NameExpr, list[str
 
 
 def key_step(key: ex.Expression) -> str:
-    """The step of an access path for a constant key; empty for any other."""
+    """Return the access path step for a constant key, or "" for any other key."""
     return f"[{key.value!r}]" if isinstance(key, ex.ConstantExpr) and key.value is not None else ""

@@ -41,10 +41,10 @@ _INDENTATION = re.compile(rb"[ \t]*")
 
 
 class FormBuilder:
-    """Collects expressions, units, scopes and statements.
+    """Collector of a file's expressions, symbols, scopes and statements.
 
-    Where a method makes a unit, `node` is all of it, `name_node` is left out of its body hash, and its signature ends
-    where `body` begins. The caller sets the docstring, decorators and `exported` on `unit`.
+    In methods that create a symbol, `node` covers the whole symbol, `name_node` is excluded from its body hash, and the
+    signature ends where `body` begins. The caller sets the docstring, decorators and `exported` on `unit`.
     """
 
     def __init__(self, source: bytes) -> None:
@@ -79,7 +79,7 @@ class FormBuilder:
         return index
 
     def constant(self, type_name: str, value: str | int | None = None) -> int:
-        """A literal. Its value matters only as a key of a container. The type `null` has no members."""
+        """Add a literal. Its value is used only as a container key. The type `null` has no members."""
         if value is not None and (len(value) > CONSTANT_LENGTH_MAX if isinstance(value, str) else abs(value) >= 2**31):
             value = None
         index = self._constants.get((type_name, value))
@@ -89,7 +89,7 @@ class FormBuilder:
         return index
 
     def name(self, name: str, node: Node) -> int:
-        """A read of a variable, function or type by its name."""
+        """Add a reference to a variable, function or type."""
         index = len(self.expressions)
         self.expressions.append(ex.NameExpr(name, self.scope_index, node.start_point[0] + 1, self.block_index))
         bindings = self.scope.bindings.get(name) if self.scope.kind == "function" else None
@@ -98,22 +98,22 @@ class FormBuilder:
         return index
 
     def type_name(self, name: str, node: Node) -> int:
-        """A name in an annotation. It may be defined further down, and no parameter, field or method hides it."""
+        """Add a name in an annotation. It may be defined later, and parameters, fields and methods do not shadow it."""
         index = self._add(ex.NameExpr(name, self.scope_index, node.start_point[0] + 1, self.block_index, is_type=True))
         self._lists[name].append(index)
         return index
 
     def attribute(self, owner: int, name: str, node: Node) -> int:
-        """A member of an instance, class, module or namespace: `owner.name`, `owner::name`, `owner->name`."""
+        """Add a member access: `owner.name`, `owner::name` or `owner->name`."""
         index = self._add(ex.AttributeExpr(name, self.scope_index, node.start_point[0] + 1, owner), owner)
         self._lists[name].append(index)
         return index
 
     def import_module(self, specifier: str, node: Node, name: str = "", *, types_only: bool = False) -> int:
-        """The module that `LanguageRules.find_module` finds, or its member `name`. The file now depends on it.
+        """Add an import of a module, or of its member `name`. `LanguageRules.find_module` resolves the specifier.
 
         With `LanguageRules.shared_namespaces`, a specifier that names no module is a dotted path from the root
-        namespace. The result is bound to no name: pass it to `bind` or `import_all`.
+        namespace. The result is not bound to a name, so pass it to `bind` or `import_all`.
         """
         index = self._add(ex.ImportExpr(name, self.scope_index, node.start_point[0] + 1, specifier, types_only))
         self._lists[keys.IMPORTS].append(index)
@@ -124,7 +124,7 @@ class FormBuilder:
         return index
 
     def shared_namespace(self, dotted_name: str = "") -> int:
-        """A shared namespace by its full name; by default the root, as in `::name`."""
+        """Add a reference to a shared namespace by its full name. The default is the root, as in `::name`."""
         return self._add(ex.NamespaceExpr(dotted_name))
 
     def call(
@@ -135,11 +135,11 @@ class FormBuilder:
         keywords: Sequence[tuple[str, int]] = (),
         kind: ex.CallKind = "call",
     ) -> int:
-        """A call. Calling a class, `receiver("class")` or `receiver("super")` enters a constructor.
+        """Add a call. Calling a class, `receiver("class")` or `receiver("super")` calls a constructor.
 
-        The keyword `""` spreads a mapping. With the kinds `iterate`, `enter` and `raise`, `callee` is the object that
-        is looped over, entered or raised. An `operator` is a call that gives an edge only to a method in the tree.
-        Two kinds give no edge: `result` is what the callee returns, and `type_of` is any value of the callee's type.
+        The keyword `""` unpacks a mapping. For the kinds `iterate`, `enter` and `raise`, `callee` is the object that is
+        iterated, entered or raised. An `operator` call creates an edge only if its method is in the tree. Two kinds
+        create no edge: `result` is the callee's return value, and `type_of` is any value of the callee's type.
         """
         call = ex.CallExpr(callee, self.scope_index, node.start_point[0] + 1, tuple(arguments), tuple(keywords), kind)
         if keywords:
@@ -147,72 +147,72 @@ class FormBuilder:
         return self._add(call, callee, arguments)
 
     def subscript(self, owner: int, key: int = OPAQUE) -> int:
-        """`owner[key]`; without a key, any item of a sequence or any value of a mapping."""
+        """Add `owner[key]`. Without a key, it means any item of a sequence or any value of a mapping."""
         return self._add(ex.SubscriptExpr(owner, key), owner)
 
     def slice(self, owner: int, start: int | None, stop: int | None = None) -> int:
-        """`owner[start:stop]`. `start` is None where the bounds are not constants."""
+        """Add `owner[start:stop]`. `start` is None if the bounds are not constants."""
         return self._add(ex.SliceExpr(owner, start, stop), owner)
 
     def sequence(self, type_name: str, items: Sequence[int]) -> int:
-        """A list or tuple with these items, also a function's several results."""
+        """Add a list or tuple of these items. This also represents multiple return values."""
         ordered = self._spreads.isdisjoint(items)
         return self._add(ex.SequenceExpr(type_name, tuple(items), ordered), more_operands=items)
 
     def mapping(self, type_name: str, pairs: Sequence[tuple[int | None, int]]) -> int:
-        """A dictionary or object with these keys and values. The key None spreads another mapping."""
+        """Add a dictionary or object with these keys and values. The key None unpacks another mapping."""
         return self._add(ex.MappingExpr(type_name, tuple(pairs)), more_operands=[value for _, value in pairs])
 
     def collection(self, type_name: str, element: int, key: int | None = None) -> int:
-        """A library container of any number of `element`: `List<Cart>` is `collection("List", instance(Cart))`."""
+        """Add a library container of `element` values. `List<Cart>` is `collection("List", instance(Cart))`."""
         return self._add(ex.CollectionExpr(type_name, element, key), element)
 
     def union(self, options: Sequence[int]) -> int:
-        """Any of several values or types."""
+        """Add an expression that may be any of several values or types."""
         return options[0] if len(options) == 1 else self._add(ex.UnionExpr(tuple(options)), more_operands=options)
 
     def element(self, owner: int, position: int | None = None) -> int:
-        """What a loop over `owner` gives (of a mapping, the keys), or what unpacking it gives at `position`."""
+        """Add the element that iterating `owner` yields (a key, for a mapping), or that unpacking puts at `position`."""
         return self._add(ex.ElementExpr(owner, position), owner)
 
     def spread(self, owner: int) -> int:
-        """`*owner` among arguments or items."""
+        """Add `*owner` in a list of arguments or items."""
         self._spreads.add(len(self.expressions))
         return self._add(ex.SpreadExpr(owner), owner)
 
     def instance(self, type_expression: int, arguments: Sequence[int] = ()) -> int:
-        """A value of a type or of one of its subtypes: `Box<Cart>` is `instance(Box, [instance(Cart)])`."""
+        """Add an instance of a type or its subtypes. `Box<Cart>` is `instance(Box, [instance(Cart)])`."""
         return self._add(ex.InstanceExpr(type_expression, tuple(arguments))) if type_expression else OPAQUE
 
     def type_of(self, instance: int) -> int:
-        """The type of a value: what a type alias is bound to. Calling it gives the value."""
+        """Add the type of a value, as bound to a type alias. Calling it returns the value."""
         return self._add(ex.TypeExpr(instance)) if instance else OPAQUE
 
     def function_type(self, parameters: Sequence[int], result: int) -> int:
-        """Some function that takes and returns these values. A lambda that is passed for it gets these parameters."""
+        """Add a function type. A lambda passed for this type receives these parameter values."""
         return self._add(ex.SignatureExpr(tuple(parameters), result))
 
     def declared(self, declared: int, value: int) -> int:
-        """A value with a declared type: both count, except that with static types a class of the tree is final."""
+        """Add a value with a declared type. Both are used, except that a statically declared class in the tree wins."""
         return self._add(ex.DeclaredExpr(declared, value), value) if declared and value else declared or value
 
     def receiver(self, kind: Literal["instance", "class", "super"] = "instance") -> int:
-        """The `this`, `Self` or `super` of the enclosing class or extension."""
+        """Add the `this`, `Self` or `super` of the enclosing class or extension."""
         owner = self.enclosing_type()
         return OPAQUE if owner is None else self._add(ex.ReceiverExpr(owner, kind))
 
     def enclosing_type(self) -> int | None:
-        """The index of the innermost open scope that is a class or an extension."""
+        """Return the index of the innermost open scope that is a class or an extension."""
         index: int | None = self.scope_index
         while index is not None and self.scopes[index].kind not in ("class", "extension"):
             index = self.scopes[index].parent
         return index
 
-    # Units, scopes and statements
+    # Symbols, scopes and statements
 
     @property
     def unit(self) -> Unit:
-        """The innermost open unit."""
+        """The innermost open symbol."""
         return self.units[self.scope.unit]
 
     def function(
@@ -224,7 +224,7 @@ class FormBuilder:
         body: Node | None = None,
         flags: Sequence[ScopeFlag] = (),
     ) -> AbstractContextManager[int]:
-        """Open a function and give its value, which the caller binds. Without a name it is `<lambda1>`, and so on."""
+        """Open a function and yield its value for the caller to bind. Unnamed ones are `<lambda1>` and so on."""
         if not name:
             prefix = self._prefixes[self.scope_index]
             self._lambdas[prefix] += 1
@@ -241,22 +241,22 @@ class FormBuilder:
         body: Node | None = None,
         flags: Sequence[ScopeFlag] = (),
     ) -> AbstractContextManager[int]:
-        """Open a class, interface, struct, enum or trait and give its value, which the caller binds."""
+        """Open a class, interface, struct, enum or trait, and yield its value for the caller to bind."""
         unit = self._add_unit(kind, name, node, name_node, body)
         return self._open(FormScope("class", name, unit, flags=tuple(flags)))
 
     def extension(self, type_name: str, type_expression: int) -> AbstractContextManager[int]:
         """Open a scope whose bindings and bases are added to a type that is declared elsewhere.
 
-        It serves Rust's `impl`, Go's methods, `void Cart::total()`, prototypes and extension functions. It is not a
-        unit; the units inside are named `type_name.name`.
+        This is used for Rust's `impl`, Go's methods, `void Cart::total()`, prototypes and extension functions. The
+        scope is not a symbol itself. Symbols inside it are named `type_name.name`.
         """
         self._lists[keys.EXTENSION + type_name.rpartition(".")[2]].append(len(self.expressions))
         return self._open(FormScope("extension", type_name, self.scope.unit, extends=type_expression))
 
     @contextmanager
     def namespace(self, name: str, node: Node, body: Node | None = None, *, shared: bool) -> Iterator[int]:
-        """Open a namespace. A shared one (its name may be dotted) spans files; the caller binds any other."""
+        """Open a namespace. A shared one spans files and may have a dotted name. The caller binds unshared ones."""
         outer = self.scope.namespace or ""
         with self._open(FormScope("namespace", name, self._add_unit("namespace", name, node, None, body))) as value:
             if shared:
@@ -265,7 +265,7 @@ class FormBuilder:
 
     @contextmanager
     def qualifier(self, name: str) -> Iterator[None]:
-        """Put `name` before the qualified names of the units inside, such as the methods of an object literal."""
+        """Prefix the qualified names of enclosed symbols with `name`, such as for the methods of an object literal."""
         index, outer = self.scope_index, self._prefixes[self.scope_index]
         self._prefixes[index] = keys.join_names(outer, name)
         try:
@@ -274,7 +274,7 @@ class FormBuilder:
             self._prefixes[index] = outer
 
     def mention(self, key: str) -> None:
-        """Let `TreeView.files_mentioning` find the file under a key of the language's own."""
+        """Make `TreeView.files_mentioning` find this file under a language-specific key."""
         self._lists.setdefault(key, [])
 
     def share_scope(self, dotted_name: str = "") -> None:
@@ -293,7 +293,7 @@ class FormBuilder:
         name_node: Node | None = None,
         visibility: Visibility = "scope",
     ) -> Unit:
-        """Bind a name and make it a unit: a `variable`, `constant`, `field` or `type` alias outside of functions."""
+        """Bind a name and create its symbol: a `variable`, `constant`, `field` or `type` alias outside functions."""
         ordinal = self._add_unit(kind, name, node, name_node, None)
         if self.scope.kind == "module":
             self._lists[keys.DEFINITION + name].append(len(self.expressions))
@@ -322,8 +322,8 @@ class FormBuilder:
     ) -> int:
         """Declare and bind the next parameter, and return its value.
 
-        `declared` is a value, such as `instance(type)`; for a `rest` parameter, that of one element. The kind
-        `receiver` is for a spelled-out `self`, which `Type.method(object)` passes as the first argument.
+        `declared` is a value such as `instance(type)`. For a `rest` parameter it describes one element. The kind
+        `receiver` is for an explicit `self`, which `Type.method(object)` passes as the first argument.
         """
         index = self._add(ex.ParameterExpr(self.scope_index, len(self.scope.parameters)), default or OPAQUE)
         self.scope.parameters.append(FormParameter(name, kind, declared, default))
@@ -337,12 +337,11 @@ class FormBuilder:
         self.unit.return_type = type_text
 
     def add_return(self, value: int) -> None:
-        """`return value`."""
         self.scope.returns.append(value)
         self._add(ex.ReturnExpr(self.scope_index, value), value)
 
     def add_yield(self, value: int) -> None:
-        """`yield value`, which makes the open function a generator."""
+        """Add `yield value`, which makes the open function a generator."""
         self.scope.yields.append(value)
         self._add(ex.ReturnExpr(self.scope_index, value), value)
 
@@ -351,7 +350,7 @@ class FormBuilder:
         self._bind(ex.AssignExpr(name, self.scope_index, value), self.block_index, visibility)
 
     def bind_in(self, scope: int, name: str, value: int) -> None:
-        """Assign a name of an outer scope. That may happen at any time, so it adds to the name's other values."""
+        """Assign a name in an outer scope. This may run at any time, so the name also keeps its other values."""
         self._blocks.append(FormBlock(0, loop=False, start=0))
         self._bind(ex.AssignExpr(name, scope, value), len(self._blocks) - 1, "scope")
         if self.scope.kind == "function":
@@ -359,7 +358,7 @@ class FormBuilder:
             binding.writer, binding.always_runs = self.scope_index, not self.block_index and self.unit.complexity == 1
 
     def assign(self, name: str, value: int) -> None:
-        """Assign to the nearest scope that has declared the name so far, or else to the open one."""
+        """Assign a name in the nearest scope that has declared it so far, or else in the open scope."""
         index: int | None = self.scope_index
         while index is not None and name not in self.scopes[index].bindings:
             index = self.scopes[index].parent
@@ -373,7 +372,7 @@ class FormBuilder:
         self.scope.wildcards.append(owner)
 
     def store(self, owner: int, name: str, value: int, node: Node) -> None:
-        """`owner.name = value`."""
+        """Add `owner.name = value`."""
         index = self._add(ex.StoreExpr(name, self.scope_index, node.start_point[0] + 1, owner, value), value)
         self._lists[name].append(index)
         receiver_type = self._find_receiver_type(self.expressions[owner])
@@ -384,7 +383,7 @@ class FormBuilder:
         self._bind_access_path(owner, "." + name, index)
 
     def store_item(self, owner: int, key: int, value: int) -> None:
-        """`owner[key] = value`; with the key OPAQUE, also `owner.append(value)`."""
+        """Add `owner[key] = value`. With the key OPAQUE, this also represents `owner.append(value)`."""
         index = self._add(ex.StoreItemExpr(owner, key, value), value)
         self._lists[keys.ITEM_STORE + last_name(self.expressions.__getitem__, owner)].append(index)
         if step := key_step(self.expressions[key]):
@@ -392,7 +391,7 @@ class FormBuilder:
 
     @contextmanager
     def block(self, *, loop: bool = False) -> Iterator[None]:
-        """Open statements that may be skipped: one arm of a branch, or the body of a loop."""
+        """Open a block that may be skipped: one arm of a branch, or the body of a loop."""
         block = FormBlock(self.block_index, loop, len(self.expressions))
         self.block_index = len(self._blocks)
         self._blocks.append(block)
@@ -402,7 +401,7 @@ class FormBuilder:
             block.end, self.block_index = len(self.expressions), block.parent
 
     def count_branch(self) -> None:
-        """Add a decision to the cyclomatic complexity of the open unit."""
+        """Add one to the cyclomatic complexity of the open symbol."""
         self.units[self.scope.unit].complexity += 1
 
     def move_to(self, scope: int, block: int) -> None:
@@ -410,9 +409,9 @@ class FormBuilder:
         self.scope, self.scope_index, self.block_index = self.scopes[scope], scope, block
 
     def finish(self, error_lines: Sequence[int] = ()) -> ParsedFile:
-        """Encode the form."""
+        """Return the file's symbols, mentioned names and encoded IR."""
         for scope in self.scopes:
-            self._list_scope(scope)
+            self._index_scope(scope)
         units = []
         for unit, declaration in zip(self.units, self._declarations, strict=True):
             unit.docstring = unit.docstring[:DOCSTRING_LENGTH_MAX]
@@ -422,9 +421,9 @@ class FormBuilder:
         mentions.update(list_own_call_keys(self.expressions, self.scopes, self._lists))
         return ParsedFile(self.units, sorted(mentions), form, list(error_lines))
 
-    def _list_scope(self, scope: FormScope) -> None:
+    def _index_scope(self, scope: FormScope) -> None:
         if scope.namespace is not None:
-            self._list_members(scope, scope.namespace)
+            self._index_members(scope, scope.namespace)
         if "extension" in scope.flags:
             self._lists[keys.RECEIVER + scope.name].append(scope.start)
         if "property" in scope.flags or "setter" in scope.flags:
@@ -432,7 +431,7 @@ class FormBuilder:
         if scope.kind == "function" and "structural" in self.scopes[scope.parent or 0].flags:
             self._lists[keys.REQUIREMENT + scope.name].append(scope.start)
 
-    def _list_members(self, scope: FormScope, namespace: str) -> None:
+    def _index_members(self, scope: FormScope, namespace: str) -> None:
         for name, bindings in scope.bindings.items():
             for binding in bindings:
                 if binding.visibility == "scope":
@@ -447,7 +446,7 @@ class FormBuilder:
         )
 
     def _add_unit(self, kind: str, name: str, node: Node, name_node: Node | None, body: Node | None) -> int:
-        """Add a unit, which the next expression declares."""
+        """Add a symbol. The next expression must be its declaration."""
         source, start, end = self.source, node.start_byte, node.end_byte
         (row, column), (end_row, end_column) = node.start_point, node.end_point
         qualified_name = keys.join_names(self._prefixes[self.scope_index], name)[-QUALIFIED_NAME_LENGTH_MAX:]
@@ -511,14 +510,14 @@ class FormBuilder:
                 self._lists.setdefault(assignment.name, [])
 
     def _bind_access_path(self, owner: int, step: str, store: int) -> None:
-        """Bind `a.b` like a variable, so that a later read in the same scope sees this value alone."""
+        """Bind `a.b` like a variable, so that a later read in the same scope sees only this value."""
         if path := access_path(self.expressions.__getitem__, owner):
             self.scope.bindings.setdefault("".join(path[1]) + step, []).append(
                 NameBinding(store, self.block_index, "file")
             )
 
     def _find_receiver_type(self, owner: ex.Expression) -> int | None:
-        """The scope of the class whose `this` or `self` an expression is, if it is one."""
+        """If an expression is `this` or `self`, return the scope of its class."""
         if isinstance(owner, ex.ReceiverExpr):
             return owner.scope
         if not isinstance(owner, ex.NameExpr):

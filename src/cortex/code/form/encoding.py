@@ -1,7 +1,7 @@
-"""The stored form of a file, which is read record by record.
+"""The stored encoding of a file's intermediate representation (IR), which is read one record at a time.
 
-As Python objects, forms take about twenty times the size of their source. So a loaded form stays a few byte strings,
-and an expression is decoded each time that it is needed.
+As Python objects, the IR takes about twenty times as much memory as its source. So it stays in a few byte strings after
+loading, and each expression is decoded when it is needed.
 """
 
 from array import array
@@ -19,7 +19,7 @@ from cortex.code.form.scopes import FormBlock, FormScope, FormUnit
 
 # A link packs an operand and the distance to an expression that uses it into one number, so that links sort by operand.
 LINK_SHIFT = 32
-# `operand * LINK_FACTOR + consumer` gives that number.
+# A link is computed as `operand * LINK_FACTOR + consumer`.
 LINK_FACTOR = (1 << LINK_SHIFT) - 1
 _SCOPE_BYTES = 1000
 _BINDING_BYTES = 300
@@ -60,7 +60,6 @@ def encode_form(
     lists: Mapping[str, list[int]],
     links: Iterable[int],
 ) -> bytes:
-    """Encode what a builder has collected."""
     hashed = sorted([(crc32(key.encode()), key) for key in lists])
     return _encode(
         _StoredForm(
@@ -81,7 +80,7 @@ def _encode_table(records: Iterable[object]) -> _Table:
 
 
 def _pack_numbers(code: Literal["I", "Q"], numbers: Iterable[int]) -> bytes:
-    """Store all first bytes, then all second bytes, and so on: rising numbers then compress well."""
+    """Store all first bytes, then all second bytes, and so on, which makes increasing numbers compress well."""
     packed = array(code, numbers)
     data = packed.tobytes()
     return b"".join([data[place :: packed.itemsize] for place in range(packed.itemsize)])
@@ -107,7 +106,7 @@ class _TableReader(Generic[_Record]):
 
 
 class Form:
-    """A loaded form. `expression`, `scope`, `block` and `unit` read a record by its index."""
+    """A file's loaded intermediate representation. `expression`, `scope`, `block` and `unit` read a record by index."""
 
     def __init__(self, encoded: bytes) -> None:
         stored = _FORM.decode(encoded)
@@ -125,7 +124,7 @@ class Form:
         self._links = _unpack_numbers("Q", stored.links)
 
     def scope(self, index: int) -> FormScope:
-        """Read a scope; the file's own is 0."""
+        """Read a scope. The file's top-level scope has index 0."""
         scope = self._decoded_scopes.get(index)
         if scope is None:
             scope = self._decoded_scopes[index] = self._scopes.read(index)
@@ -133,7 +132,7 @@ class Form:
         return scope
 
     def listed(self, key: str) -> list[int]:
-        """The expressions under one of the keys of `keys.py`."""
+        """List the expressions indexed under a key from `keys.py`."""
         code = crc32(key.encode(errors="replace"))
         position = bisect_left(self._list_hashes, code)
         while position < self._lists.count and self._list_hashes[position] == code:
@@ -144,19 +143,19 @@ class Form:
         return []
 
     def uses(self, name: str) -> list[int]:
-        """All expressions that spell a name, reads of local variables included."""
+        """List all expressions that contain a name, including reads of local variables."""
         return self.listed(name) + self.listed(keys.LOCAL + name)
 
     def read_scope(self, index: int) -> Iterator[tuple[int, Expression]]:
-        """The expressions of a scope and of those inside it, with their indexes."""
+        """Yield the index and expression of everything in a scope, including nested scopes."""
         scope = self.scope(index)
         return enumerate(map(self.expression, range(scope.start, min(scope.end, self.expression_count))), scope.start)
 
     def consumers(self, operand: int) -> list[int]:
-        """The expressions into which the value of `operand` goes."""
-        links, first, found = self._links, operand << LINK_SHIFT, []
+        """List the expressions that use the value of `operand`."""
+        links, first, indexes = self._links, operand << LINK_SHIFT, []
         position = bisect_left(links, first)
         while position < len(links) and links[position] >> LINK_SHIFT == operand:
-            found.append(operand + links[position] - first)
+            indexes.append(operand + links[position] - first)
             position += 1
-        return found
+        return indexes

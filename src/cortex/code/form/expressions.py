@@ -1,7 +1,7 @@
-"""The expressions of the intermediate form.
+"""The expression types of the intermediate representation.
 
-An expression refers to its operands by their index in the file. Indexes grow in the order of execution, so they also
-serve as positions. The methods of `FormBuilder` say what each kind means.
+An expression refers to its operands by their index in the file. Indexes increase in execution order, so they also serve
+as positions. The methods of `FormBuilder` document each type.
 """
 
 from typing import Literal
@@ -14,9 +14,9 @@ OPAQUE = 0
 LAMBDA_RECEIVER = -1
 # The scope of a `TypeParameterExpr` that belongs to a type alias.
 ALIAS_SCOPE = 0
-# The keyword of a lambda after the parentheses of a call, which goes to the last parameter.
+# The keyword used for a trailing lambda, which follows a call's parentheses and is passed to the last parameter.
 TRAILING_ARGUMENT = "<last>"
-# The member of a class in which those are looked up that it lacks.
+# A special member of a class. Members that the class lacks are looked up on its value.
 FORWARD = "<forward>"
 
 CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator", "result", "type_of"]
@@ -152,7 +152,7 @@ class DeclaredExpr(Expression, tag=21):
 
 
 class AssignExpr(Expression, tag=22):
-    """Binds a name. `unit` is the ordinal of the unit that it declares, or 0."""
+    """An assignment to a name. `unit` is the ordinal of the symbol that it declares, or 0."""
 
     name: str
     scope: int

@@ -1,37 +1,37 @@
-"""The keys under which a form lists expressions, and under which the index finds files.
+"""Keys for looking up expressions in a file's intermediate representation, and files in the index.
 
-A bare name lists the places that read or import it. Each prefix below, followed by a name, lists something else.
+A plain name is the key for the places that read or import it. Other keys are one of the prefixes below plus a name.
 """
 
 import re
 
-ACCESSOR = "@"  # properties and setters of the name
-ALIAS = "="  # top-level assignments and imports that give the name another name
-BASE = "^"  # classes and extensions with a base of the name
-DEFINITION = "!"  # functions, classes and top-level variables of the name
-EXTENSION = "+"  # extensions of a type of the name
+ACCESSOR = "@"  # properties and setters with this name
+ALIAS = "="  # top-level assignments and imports that create an alias for the name
+BASE = "^"  # classes and extensions that have a base with this name
+DEFINITION = "!"  # functions, classes and top-level variables with this name
+EXTENSION = "+"  # extensions of a type with this name
 IMPORT = "<"  # imports whose specifier ends in the word
 MEMBER = ":"  # definitions of a shared namespace, by their full dotted name
-FILE_MEMBER = ";"  # those that only their own file sees, and the files that include it
+FILE_MEMBER = ";"  # the same, but visible only to their own file and files that include it
 NAMESPACE = "{"  # declarations of the shared namespace, or of one inside it
-RECEIVER = "&"  # extension functions of the name
-REQUIREMENT = "?"  # methods of the name in structural interfaces
-OWN_CALLS = "~"  # nothing; the file uses the name only for methods of its own classes (see own_calls.py)
-ADDED_MEMBER = "%"  # nothing; an extension in the file adds a member of the name
-GLOBAL_IMPORTS = "*"  # without a name: wildcard imports that hold in all files
+RECEIVER = "&"  # extension functions with this name
+REQUIREMENT = "?"  # methods with this name in structural interfaces
+OWN_CALLS = "~"  # a marker: the file uses the name only for methods of its own classes (see own_calls.py)
+ADDED_MEMBER = "%"  # a marker: an extension in the file adds a member with this name
+GLOBAL_IMPORTS = "*"  # used without a name: wildcard imports that apply to all files
 
-# Keys that begin with a space are only looked up within a file, and are not mentions.
+# Keys that begin with a space are looked up only within a file, and are not stored in the index.
 PRIVATE = " "
-LOCAL = " ."  # reads of a function's own variable
-STORE = " ="  # assignments to an attribute of the name, other than the receiver's
-ITEM_STORE = " ["  # assignments to an item of a container of the name
+LOCAL = " ."  # reads of a local variable
+STORE = " ="  # assignments to an attribute with this name, except on `this` or `self`
+ITEM_STORE = " ["  # assignments to an item of a container with this name
 IMPORTS = " imports"
 
 _WORD = re.compile(r"[\w$-]+")
 
 
 def import_words(specifier: str) -> list[str]:
-    """The last two words of a specifier, since the last may be a file's extension. `..` has one empty word."""
+    """Return the last two words of a specifier, because the last may be a file extension. `..` gives one empty word."""
     return _WORD.findall(specifier)[-2:] or [""]
 
 
@@ -41,5 +41,5 @@ def join_names(outer: str, name: str) -> str:
 
 
 def last_word(name: str) -> str:
-    """The end of a name such as `java.util.List` or `std::vec::Vec`."""
+    """Return the last part of a name such as `java.util.List` or `std::vec::Vec`."""
     return name.rpartition(".")[2].rpartition(":")[2]

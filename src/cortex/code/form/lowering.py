@@ -1,4 +1,4 @@
-"""The walk over a syntax tree that all languages share."""
+"""The syntax tree walk that all languages use to lower a file to the intermediate representation."""
 
 from collections import deque
 from collections.abc import Callable
@@ -16,12 +16,13 @@ ERROR_LINES_MAX = 20
 
 
 class Lowering:
-    """Lowers one file. A language subclasses it with a method `on_<node type>` for each type that it understands.
+    """Base class for lowering one file to the intermediate representation.
 
-    Such a method returns the node's value, or None for a statement. Of any other node the children are lowered.
+    Each language defines a method `on_<node type>` for every node type that it supports. The method returns the node's
+    value, or None for a statement. For other node types, only the children are lowered.
     """
 
-    # Node types that add one to a unit's complexity.
+    # Node types that add one to a symbol's complexity.
     branches: ClassVar[frozenset[str]] = frozenset()
     _handlers: ClassVar[dict[str, Callable[[Any, Node], int | None]]] = {}
 
@@ -31,7 +32,7 @@ class Lowering:
     def __init__(self, source: bytes) -> None:
         self.source = source
         self.builder = FormBuilder(source)
-        # Every node reads these, and attributes of an instance are found faster than those of its class.
+        # These are read for every node, and instance attributes are faster to look up than class attributes.
         self._handlers_by_type, self._branch_types = self._handlers, self.branches
         self._depth = 0
         self._postponed: deque[tuple[Node, int, int]] = deque()
@@ -48,7 +49,7 @@ class Lowering:
         return self.builder.finish(sorted({*find_error_lines(root), *self._skipped_lines})[:ERROR_LINES_MAX])
 
     def lower(self, node: Node | None) -> int:
-        """Lower a node and return its value. One that is nested too deeply is lowered last, and its value is lost."""
+        """Lower a node and return its value. A node that is nested too deeply is lowered last, and its value is lost."""
         if node is None:
             return OPAQUE
         if self._depth >= NESTING_MAX:
@@ -65,7 +66,7 @@ class Lowering:
             for child in node.named_children:
                 self.lower(child)
         except RecursionError:
-            # Handlers recurse by themselves through patterns and types. The line is reported as a syntax error.
+            # Handlers for patterns and types recurse without this depth check. Report the line as a syntax error.
             self._skipped_lines.append(node.start_point[0] + 1)
         finally:
             self._depth -= 1
@@ -82,49 +83,49 @@ class Lowering:
                 self.lower(child)
 
     def lower_each(self, node: Node | None) -> list[int]:
-        """The values of a node's children, without comments."""
+        """Lower a node's children, except comments, and return their values."""
         return [self.lower(child) for child in code_children(node)]
 
     def lower_last(self, node: Node) -> int:
-        """The value of the last child: a handler for parentheses, `await` and the like."""
+        """Lower the children and return the last one's value. This handles parentheses, `await` and similar nodes."""
         value = OPAQUE
         for child in code_children(node):
             value = self.lower(child)
         return value
 
     def lower_name(self, node: Node) -> int:
-        """A handler for identifiers."""
+        """Lower an identifier."""
         return self.builder.name(self.source[node.start_byte : node.end_byte].decode("utf-8", "replace"), node)
 
     def lower_block(self, node: Node | None) -> None:
-        """A handler for statements that may be skipped."""
+        """Lower statements that may be skipped."""
         with self.builder.block():
             self.lower_children(node)
 
     def lower_loop(self, node: Node | None) -> None:
-        """A handler for statements that may be repeated."""
+        """Lower statements that may be repeated."""
         with self.builder.block(loop=True):
             self.lower_children(node)
 
     def skip(self, node: Node) -> None:
-        """A handler for nodes that mean nothing to the form."""
+        """Ignore a node that does not affect the intermediate representation."""
 
     def text(self, node: Node | None) -> str:
-        """The source of a node; empty for a missing one."""
+        """Return the source of a node, or "" if it is missing."""
         return "" if node is None else self.source[node.start_byte : node.end_byte].decode("utf-8", "replace")
 
     def field_text(self, node: Node, field: str) -> str:
-        """The source of the child in a field."""
+        """Return the source of the child in a field."""
         return self.text(node.child_by_field_name(field))
 
 
 def code_children(node: Node | None) -> list[Node]:
-    """The named children of a node, without comments."""
+    """List the named children of a node, except comments."""
     return [] if node is None else [child for child in node.named_children if not child.is_extra or child.is_error]
 
 
 def find_error_lines(root: Node) -> list[int]:
-    """The first lines on which the parser skipped or missed something."""
+    """Return the first few lines that contain syntax errors."""
     lines: set[int] = set()
     pending = [root] if root.has_error else []
     while pending and len(lines) < ERROR_LINES_MAX:

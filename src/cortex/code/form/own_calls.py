@@ -1,8 +1,8 @@
-"""Finds the method names that a file uses only on its own classes, as in `self.save()` or `Cart().save()`.
+"""Detection of method names that a file uses only on its own classes, as in `self.save()` or `Cart().save()`.
 
-Many classes have a method `save`. A search for the callers of one of them can skip such a file unless its classes are
-related to that method's class. The rules here accept only what the resolver would find in any tree: a name with a
-single assignment, and a method that its class defines once, without decorators.
+Many classes have a `save` method. A search for the callers of one of them can skip such a file, unless the file's
+classes are related to that method's class. The rules here accept only cases that resolve the same way in any tree: a
+name that is assigned once, and a method that its class defines once, without decorators.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,7 +17,7 @@ _LEXICAL_KINDS = ("module", "function")
 def list_own_call_keys(
     expressions: Sequence[ex.Expression], scopes: Sequence[FormScope], lists: Mapping[str, list[int]]
 ) -> Iterator[str]:
-    """The keys `OWN_CALLS` and `ADDED_MEMBER` of a file."""
+    """Yield a file's `OWN_CALLS` and `ADDED_MEMBER` keys."""
     file = _File(expressions, scopes)
     for name in {name for scope in scopes if scope.kind == "class" for name in scope.bindings}:
         uses = lists.get(name)
@@ -34,24 +34,24 @@ class _File:
         self._scopes = scopes
 
     def is_own_method(self, index: int) -> bool:
-        """Whether an expression reads a plain method from an instance of the class that defines it."""
+        """Check whether an expression reads a plain method from an instance of the class that defines it."""
         use = self._expressions[index]
         if not isinstance(use, ex.AttributeExpr):
             return False
         cls = self._find_class_of(use.owner)
         if cls is None or cls.kind != "class" or cls.flags or use.name in cls.stores:
             return False
-        method = self._find_defined(self._find_only_value(cls, use.name, END_OF_FILE))
+        method = self._find_defined_scope(self._find_only_value(cls, use.name, END_OF_FILE))
         is_plain = method is not None and method.kind == "function" and not method.flags
         return is_plain and cls.bindings[use.name][0].visibility == "scope"
 
     def _find_class_of(self, index: int) -> FormScope | None:
-        """The scope of which an expression is the receiver or a new instance."""
+        """If an expression is a class's `self` or a new instance of it, return the scope of that class."""
         match self._follow_name(index):
             case ex.ReceiverExpr(scope=scope, kind="instance"):
                 return self._scopes[scope]
             case ex.CallExpr(callee=callee, kind="call"):
-                return self._find_defined(self._follow_name(callee))
+                return self._find_defined_scope(self._follow_name(callee))
             case ex.ParameterExpr(scope=scope, position=0):
                 method = self._scopes[scope]
                 first = method.parameters[0]
@@ -59,11 +59,11 @@ class _File:
                     return self._scopes[method.parent or 0]
         return None
 
-    def _find_defined(self, value: ex.Expression | None) -> FormScope | None:
+    def _find_defined_scope(self, value: ex.Expression | None) -> FormScope | None:
         return self._scopes[value.scope] if isinstance(value, ex.DefinitionExpr) else None
 
     def _follow_name(self, index: int) -> ex.Expression | None:
-        """The only value of a name, or None if it is in doubt. Any other expression is returned as it is."""
+        """Return the only value of a name, or None if it is uncertain. Return any other expression unchanged."""
         use = self._expressions[index]
         if not isinstance(use, ex.NameExpr):
             return use
@@ -78,7 +78,7 @@ class _File:
         return None
 
     def _find_only_value(self, scope: FormScope, name: str, position: int) -> ex.Expression | None:
-        """The value of a name that is bound once, unconditionally, and before `position`."""
+        """Return the value of a name that is bound exactly once, unconditionally and before `position`."""
         bindings = scope.bindings.get(name, ())
         if len(bindings) != 1 or bindings[0].block or bindings[0].expression > position:
             return None

@@ -1,4 +1,4 @@
-"""The scopes of the intermediate form, with their parameters, bindings and blocks."""
+"""The scopes of the intermediate representation, with their parameters, bindings and blocks."""
 
 from typing import Literal
 
@@ -32,7 +32,7 @@ ScopeFlag = Literal[
     "transparent",
 ]
 
-# scope: the whole scope, and other files.  file: not other files.  block: the current block only.
+# A name is visible to its whole scope and other files (scope), only in its file (file), or only in its block (block).
 Visibility = Literal["scope", "file", "block"]
 
 END_OF_FILE = 2**31 - 1
@@ -44,7 +44,7 @@ class NameBinding(Struct, array_like=True, omit_defaults=True, gc=False):
     expression: int
     block: int = 0
     visibility: Visibility = "scope"
-    # The inner function that makes the assignment, if one does, and whether every call of it gets that far.
+    # The inner function that makes the assignment, if any, and whether the assignment runs on every call of it.
     writer: int = 0
     always_runs: bool = False
 
@@ -68,8 +68,8 @@ class FormParameter(Struct, array_like=True, gc=False):
 class FormScope(Struct, omit_defaults=True, gc=False):
     """The body of a file, namespace, class, extension or function.
 
-    Its expressions are those from `start`, which is its `DefinitionExpr`, to `end`. `block` is the block of the parent
-    that contains it. `namespace` is set where its names are shared with other files.
+    It contains the expressions from `start`, its `DefinitionExpr`, to `end`. `block` is the enclosing block in the
+    parent scope. `namespace` is set if its names are shared with other files.
     """
 
     kind: ScopeKind
@@ -94,7 +94,7 @@ class FormScope(Struct, omit_defaults=True, gc=False):
 
 
 class FormUnit(Struct, array_like=True, gc=False):
-    """What the resolver needs of a unit. `expression` is the `DefinitionExpr` or `AssignExpr` that declares it."""
+    """The resolver's record of a symbol. `expression` is the `DefinitionExpr` or `AssignExpr` that declares it."""
 
     name: str
     qualified_name: str

@@ -1,1 +1,1 @@
-"""The index file of a workspace: everything that is derived from content, once per blob, and a view per tree."""
+"""A workspace's index database, which stores parse results once per blob, and a view of it for each tree."""

@@ -1,4 +1,4 @@
-"""What is derived from one blob, as it travels from a parser process to the index file."""
+"""The data derived from one blob, as sent from a parser process to the index database."""
 
 from typing import NamedTuple
 
@@ -9,14 +9,14 @@ from cortex.code.trees.model import SkipReason
 
 
 class BlobKey(NamedTuple):
-    """A blob, and the language that its path names; "" where only a #! line can tell."""
+    """A blob and the language that its path implies. The language is "" if it depends on a #! line."""
 
     oid: str
     path_language: str
 
 
 class BlobSummary(Struct, frozen=True, array_like=True, gc=False):
-    """The columns of the table `blob`, in their order. Without a language, the blob is not source code."""
+    """The columns of the `blob` table, in order. `language` is None if the blob is not source code."""
 
     language: str | None
     size: int
@@ -41,5 +41,5 @@ class DerivedBlob(Struct, frozen=True):
 
 
 def skip_blob(language: str | None, size: int, reason: SkipReason, detail: str = "") -> DerivedBlob:
-    """The record of a blob that is not parsed."""
+    """Build the record for a blob that is not parsed."""
     return DerivedBlob(BlobSummary(language, size, skip_reason=reason, skip_detail=detail))

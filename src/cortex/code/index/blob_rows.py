@@ -1,4 +1,4 @@
-"""The rows that the index holds for each blob."""
+"""Queries on the index tables that store data per blob."""
 
 from collections.abc import Iterable
 from typing import Literal, NamedTuple
@@ -29,12 +29,11 @@ class BlobRow(NamedTuple):
 
 
 def find_blob(db: Tx, key: BlobKey) -> BlobRow | None:
-    """The row of a blob, if it was indexed."""
     return next((BlobRow(row[0], BlobSummary(*row[1:])) for row in db.execute(_FIND, key)), None)
 
 
 def insert_blob(tx: Tx, key: BlobKey, derived: DerivedBlob) -> None:
-    """Store what was derived from a blob. A record that says it was skipped is replaced; any other stays."""
+    """Store the data derived from a blob. An existing row is replaced only if it marks the blob as skipped."""
     if existing := find_blob(tx, key):
         if existing.summary.skip_reason is None:
             return
@@ -48,7 +47,7 @@ def insert_blob(tx: Tx, key: BlobKey, derived: DerivedBlob) -> None:
 
 
 def delete_blobs(tx: Tx, blobs: Iterable[int]) -> None:
-    """Delete blobs with all that was derived from them, and make every process look its row ids up again."""
+    """Delete blobs and their derived data, and change the generation so that all processes reload their row ids."""
     if rows := [(blob,) for blob in blobs]:
         delete_documents(tx, [blob for (blob,) in rows])
         tx.executemany("DELETE FROM name WHERE rowid = ?", rows)
@@ -57,12 +56,12 @@ def delete_blobs(tx: Tx, blobs: Iterable[int]) -> None:
 
 
 def list_quarantined(db: Tx) -> list[int]:
-    """The blobs that broke the parser."""
+    """List the blobs that crashed the parser or exceeded its limits."""
     return [blob for (blob,) in db.execute("SELECT id FROM blob WHERE skip_reason = 'quarantined'")]
 
 
 def count_lines_and_units(db: Tx, blobs: Iterable[int]) -> tuple[int, int]:
-    """The sums over these blobs; one that is given twice counts twice."""
+    """Sum the lines and symbols of these blobs. A blob that is listed twice counts twice."""
     lines, units = db.execute(
         "SELECT total(lines), total(unit_count) FROM json_each(?) JOIN blob ON blob.id = value",
         (msgspec.json.encode(list(blobs)).decode(),),
@@ -71,17 +70,18 @@ def count_lines_and_units(db: Tx, blobs: Iterable[int]) -> tuple[int, int]:
 
 
 def read_units(db: Tx, blob: int) -> list[Unit]:
-    """The units of a parsed blob."""
     return _UNITS.decode(_read_column(db, "units", blob))
 
 
 def read_form(db: Tx, blob: int) -> bytes:
-    """The intermediate form of a parsed blob."""
+    """Read the intermediate representation of a parsed blob."""
     return _read_column(db, "form", blob)
 
 
 def _read_column(db: Tx, column: Literal["units", "form"], blob: int) -> bytes:
     data = decompress(db.execute(f"SELECT {column} FROM parsed WHERE blob = ?", (blob,)).get)
     if data is None:
-        raise IndexDamaged(f"{db.filename} has lost the {column} of a file", "run `cortex code index --rebuild`")
+        raise IndexDamaged(
+            f"{db.filename} is damaged: a file's `{column}` data is missing", "run `cortex code index --rebuild`"
+        )
     return data

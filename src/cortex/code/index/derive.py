@@ -1,4 +1,4 @@
-"""Everything that is computed from the content of a source file. This runs in a parser process."""
+"""Computation of all index data from a source file's content. This runs in a parser process."""
 
 import msgspec
 
@@ -17,7 +17,7 @@ _MINIFIED_LINE_BYTES = 500
 
 
 def derive_blob(content: bytes, language: str) -> DerivedBlob:
-    """Parse a file, unless it only looks like source by its name. Raises ParseError."""
+    """Parse a file, unless its content shows that it is not ordinary source code. May raise ParseError."""
     size, lines = len(content), len(content.splitlines())
     if content.startswith(LFS_HEADER):
         return skip_blob(language, size, "lfs_pointer", "run `git lfs pull`")

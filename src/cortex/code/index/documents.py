@@ -1,4 +1,4 @@
-"""What search stores for each unit of a blob. This runs in a parser process, as part of indexing."""
+"""The search document for each symbol in a blob. This runs in a parser process during indexing."""
 
 import hashlib
 import re
@@ -12,32 +12,32 @@ from msgspec import Struct
 from cortex.code.index.terms import list_shape_terms, list_terms, split_words
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, Unit
 
-# How often a word counts. In the signature and the body it counts once.
+# The weight of a word in a name or docstring. Words in the signature and body have weight 1.
 NAME_WEIGHT = 4
 DOCSTRING_WEIGHT = 2
 
 ORDINAL_BITS = 20
-# For each unit: the key of its description (0 if it gets no vector), its length in terms, its kind, and whether
-# it is defined inside a function.
+# For each symbol: the key of its description (0 if it is not embedded), its length in terms, its kind, and whether it
+# is defined inside a function.
 UNIT_RECORD = struct.Struct("<qII?")
 
 _SUMMARY_CHARS_MAX = 300
 _CODE_BYTES_MAX = 600
 _CODE_WORDS_MAX = 32
 _EMBEDDED_KINDS = CALLABLE_KINDS | TYPE_KINDS
-# Where a docstring turns to parameters and examples.
+# The point at which a docstring's summary ends and its parameters or examples begin.
 _DETAILS = re.compile(r"\n\s*(?:[:@]\w|>>>|```|(?:Args|Arguments|Parameters|Returns|Raises|Examples?):?\s*\n)")
 
 
 class BlobDocuments(Struct, frozen=True):
-    """A `UNIT_RECORD` for each unit, and by ordinal the tokens to index: `term` if it counts once, else `term!3`."""
+    """A `UNIT_RECORD` per symbol, and the tokens to index by ordinal. A token is `term`, or `term!3` for a count of 3."""
 
     records: bytes = b""
     tokens: dict[int, str] = {}
 
 
 def make_documents(units: Sequence[Unit], source: bytes) -> BlobDocuments:
-    """The documents of a file. Every word of `source` is in at least one of them."""
+    """Build a file's search documents. Every word of `source` appears in at least one of them."""
     units = units[: 1 << ORDINAL_BITS]
     records = [bytes(UNIT_RECORD.size)] * len(units)
     tokens = {}
@@ -53,7 +53,7 @@ def make_documents(units: Sequence[Unit], source: bytes) -> BlobDocuments:
 
 
 def describe_unit(unit: Unit, source: bytes) -> str:
-    """The text to embed: the name in words, then the start of the docstring or, without one, the code's first words."""
+    """Return the text to embed: the name split into words, then the start of the docstring or else of the code."""
     name, detail = " ".join(split_words(unit.qualified_name)), _choose_detail(unit, source)
     if not unit.docstring:
         detail = " ".join([word for word in dict.fromkeys(split_words(detail)) if len(word) > 1][:_CODE_WORDS_MAX])
@@ -61,17 +61,17 @@ def describe_unit(unit: Unit, source: bytes) -> str:
 
 
 def encode_kind(kind: str) -> int:
-    """The number that stands for a kind of unit in a record."""
+    """Return the number that represents a symbol kind in a record."""
     return zlib.crc32(kind.encode())
 
 
 def is_searchable(unit: Unit) -> bool:
-    """Whether a unit has a document. The text of an anonymous one belongs to the unit around it."""
+    """Check whether a symbol has its own document. An anonymous symbol's text belongs to the enclosing symbol."""
     return unit.parent is None or not (unit.name.startswith("<") and unit.name[1:2].isalpha())
 
 
 def _divide_source(units: Sequence[Unit], source: bytes) -> dict[int, bytes]:
-    """The text of each searchable unit without that of its members. An outermost function keeps all its text."""
+    """Return each searchable symbol's text, excluding its members. An outermost function keeps all of its text."""
     owners = [MODULE_UNIT] * len(units)
     members: dict[int, list[Unit]] = {MODULE_UNIT: []}
     nested: set[int] = set()
@@ -100,7 +100,7 @@ def _cut_members(unit: Unit, members: Sequence[Unit], source: bytes) -> bytes:
 def _list_weighted_terms(unit: Unit, text: bytes) -> list[str]:
     terms = list_terms(text)
     if unit.parent is not None:
-        # The name counts once as part of the qualified name, which brings the words of its class too.
+        # The qualified name already counts the name once, and also adds the words of the class name.
         terms += list_terms(unit.qualified_name.encode()) + list_terms(unit.name.encode()) * (NAME_WEIGHT - 1)
     if docstring := unit.docstring.encode(errors="replace"):
         is_in_text = docstring.partition(b"\n")[0] in text
@@ -115,7 +115,7 @@ def _choose_detail(unit: Unit, source: bytes) -> str:
 
 
 def _hash_description(unit: Unit, source: bytes) -> int:
-    """Hash what `describe_unit` reads, which is much quicker than to build its text."""
+    """Hash the inputs of `describe_unit`, which is much faster than building its text."""
     if not unit.docstring and unit.kind not in _EMBEDDED_KINDS:
         return 0
     text = f"{unit.qualified_name}\n{_choose_detail(unit, source)}".encode(errors="replace")

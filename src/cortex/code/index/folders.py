@@ -7,27 +7,26 @@ from cortex.code.trees import paths
 
 
 class FolderIndex:
-    """Answers the questions that resolving an import asks about files and folders."""
+    """An index of files and folders, for the lookups needed to resolve imports."""
 
     def __init__(self, files: Iterable[str]) -> None:
         self.files_by_folder: dict[str, set[str]] = {}
         self.files_by_name: dict[str, list[str]] = {}
         self.folders_by_name: dict[str, list[str]] = {}
-        # For each folder but the root, how many files and folders it holds directly.
+        # The number of direct children of each folder except the root.
         self.child_counts: dict[str, int] = {}
         self._matches: dict[re.Pattern[str], list[str]] = {}
         for path in files:
             self.add(path)
 
     def match_names(self, pattern: re.Pattern[str]) -> list[str]:
-        """The paths in whose file name the pattern occurs, in order. The result is cached until a path changes."""
+        """Return the sorted paths whose file name matches the pattern. The result is cached until a path changes."""
         if pattern not in self._matches:
             names = filter(pattern.search, self.files_by_name)
             self._matches[pattern] = sorted(path for name in names for path in self.files_by_name[name])
         return list(self._matches[pattern])
 
     def add(self, path: str) -> None:
-        """Note that a file exists."""
         folder, _, name = path.rpartition("/")
         siblings = self.files_by_folder.setdefault(folder, set())
         if path in siblings:
@@ -43,7 +42,6 @@ class FolderIndex:
             folder = paths.parent(folder)
 
     def discard(self, path: str) -> None:
-        """Note that a file does not exist."""
         folder = paths.parent(path)
         if path not in self.files_by_folder.get(folder, ()):
             return

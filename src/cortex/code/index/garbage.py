@@ -1,4 +1,4 @@
-"""Deleting blobs that no tree uses. A blob deleted too early costs one more parse and nothing else."""
+"""Garbage collection of blobs that no tree uses. Deleting a blob too early only causes it to be parsed again."""
 
 from collections.abc import Container
 
@@ -14,12 +14,11 @@ UNUSED_BLOBS_MAX = 2_000
 
 
 def is_collection_due(index: IndexFile, now: int) -> bool:
-    """Whether the last collection is long enough ago."""
     return abs(now - integer(index.db, "SELECT collected_at FROM state")) >= COLLECT_EVERY_SECONDS
 
 
 def collect_blobs(index: IndexFile, used: Container[str], now: int) -> int:
-    """Delete the blobs that were unused for too long, and the oldest beyond the limit. Returns how many."""
+    """Delete blobs that have been unused for too long, and the oldest ones over the limit. Return how many."""
     with transaction(index.db) as tx:
         marks = [
             (None if oid in used else now, blob)
@@ -30,8 +29,8 @@ def collect_blobs(index: IndexFile, used: Container[str], now: int) -> int:
         unused = tx.execute("SELECT id, unused_since FROM blob WHERE unused_since ORDER BY unused_since DESC, id DESC")
         expired = [
             blob
-            for place, (blob, since) in enumerate(unused)
-            if place >= UNUSED_BLOBS_MAX or now - since > UNUSED_SECONDS_MAX
+            for position, (blob, since) in enumerate(unused)
+            if position >= UNUSED_BLOBS_MAX or now - since > UNUSED_SECONDS_MAX
         ]
         delete_blobs(tx, expired)
         tx.execute("UPDATE state SET collected_at = ?", (now,))

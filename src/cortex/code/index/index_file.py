@@ -1,4 +1,4 @@
-"""Opening the index file, and emptying it when it is damaged or was written by other code."""
+"""Opening the index database, and resetting it if it is damaged or was written by another version of the code."""
 
 import hashlib
 import importlib.util
@@ -16,9 +16,9 @@ from cortex.errors import Corrupt
 INDEX_FILE_NAME = "index.db"
 
 _PACKAGE = Path(__file__).parents[2]
-# The files that decide which text is embedded for a unit.
+# The source files that determine which text is embedded for a symbol.
 _TEXT_FILES = ("code/index/documents.py", "code/index/terms.py")
-# The files that decide what is stored.
+# The source files that determine what the index stores.
 _DERIVING_FILES = (
     "code/index/schema.sql",
     "code/index/derive.py",
@@ -44,22 +44,22 @@ PRAGMA journal_size_limit = 0;
 
 
 class IndexDamaged(Corrupt):
-    """The index does not hold what it should. Rebuilding it helps."""
+    """The index has missing or invalid data and must be rebuilt."""
 
 
-# What a damaged or foreign index file can raise.
+# The exceptions that a damaged or unrelated database can raise.
 DAMAGE = (IndexDamaged, apsw.CorruptError, apsw.NotADBError, apsw.SQLError, apsw.ConstraintError, UnicodeDecodeError)
 
 
 class IndexFile:
-    """The connection to a workspace's index. `generation` is that of the last `check`."""
+    """The connection to a workspace's index. `generation` is the value seen by the last `check`."""
 
     def __init__(self, folder: Path) -> None:
         self.path = folder / INDEX_FILE_NAME
         self._open()
 
     def check(self) -> bool:
-        """Reopen the file if it was deleted, emptied or collected. Returns whether earlier row ids still hold."""
+        """Reopen the database if it was deleted, reset or garbage-collected. Return whether old row ids are valid."""
         if self.is_current():
             return True
         self.close()
@@ -67,23 +67,22 @@ class IndexFile:
         return False
 
     def is_current(self) -> bool:
-        """Whether nothing was deleted from the file since the last `check`."""
+        """Return True if nothing was deleted from the database since the last `check`."""
         return identify_file(self.path) == self._identity and self._read_generation() == self.generation
 
     def reset(self) -> None:
-        """Empty the file in place, which is safe while other processes have it open."""
+        """Empty the database in place, which is safe while other processes have it open."""
         with hold_lock(self.path.with_name("open.lock")):
             self._create_tables()
 
     def shrink_log(self) -> None:
-        """Move the write-ahead log into the file, unless that means waiting for another process."""
+        """Checkpoint and truncate the write-ahead log, unless that requires waiting for another process."""
         self.db.set_busy_timeout(0)
         with suppress(apsw.BusyError, apsw.LockedError):
             self.db.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
         self.db.set_busy_timeout(BUSY_TIMEOUT_MS)
 
     def close(self) -> None:
-        """Close the connection."""
         self.db.close(force=True)
 
     def _open(self) -> None:
@@ -111,7 +110,7 @@ class IndexFile:
             return None
 
     def _create_tables(self) -> None:
-        self.close()  # ends any statement that the failed question left open
+        self.close()  # ends any statement that the failed query left open
         self._connect()
         self._read_generation()  # lets SQLite notice the write-ahead log before the reset
         self.db.config(apsw.SQLITE_DBCONFIG_RESET_DATABASE, 1)
@@ -127,7 +126,7 @@ class IndexFile:
 
 @cache
 def compute_version() -> str:
-    """A checksum of the code and the grammars that fill the index, so that no change to them can go unnoticed."""
+    """Hash the code and grammar versions that build the index, so that any change to them triggers a rebuild."""
     digest = hashlib.sha256(_hash_files(_DERIVING_FILES).encode())
     spec = importlib.util.find_spec("tree_sitter")
     if spec and spec.origin:
@@ -147,9 +146,9 @@ def _hash_files(patterns: tuple[str, ...]) -> str:
 
 @contextmanager
 def _keep_vectors(get_index: Callable[[], apsw.Connection], text_version: str) -> Iterator[None]:
-    """Restore the vectors after the block has emptied the index, if their texts were made by `text_version`.
+    """Restore the vectors after the `with` block has reset the index, if their texts came from `text_version`.
 
-    Embedding them again would take far longer than parsing does.
+    Computing the embeddings again would take far longer than parsing.
     """
     with closing(apsw.Connection("")) as spare:  # a temporary file that SQLite deletes
         spare.execute("CREATE TABLE text_vector (key INTEGER NOT NULL, model TEXT NOT NULL, vector BLOB NOT NULL)")

@@ -1,4 +1,4 @@
-"""Parsing the blobs that the index lacks. Each batch is committed, so an interrupted run resumes where it stopped."""
+"""Parsing of blobs that are not indexed yet. Each batch is committed, so an interrupted run can resume."""
 
 import time
 from collections import deque
@@ -24,7 +24,7 @@ from cortex.errors import NotFound, TooLarge
 _COMMIT_SECONDS = 0.25
 _QUEUED_FILES_MAX = 128
 _QUEUED_BYTES_MAX = 2 << 20
-# From this many files on, a second parser process is worth its start.
+# The minimum number of files for which a second parser process is worth starting.
 _PARALLEL_FILES_MIN = 12
 _MERGE_FILES_MIN = 500
 
@@ -36,7 +36,7 @@ class _QueuedFile(NamedTuple):
 
 
 def make_key(path: str, entry: FileEntry | None) -> BlobKey | None:
-    """The key under which a file is indexed; None if it cannot be source code, or is named like a secrets file."""
+    """Return a file's index key, or None if it cannot be source code or is named like a secrets file."""
     if entry is None or entry.mode == LINK:
         return None
     language = "" if needs_head(path) else detect_language(path)
@@ -44,17 +44,17 @@ def make_key(path: str, entry: FileEntry | None) -> BlobKey | None:
 
 
 class BlobIndexer:
-    """Looks blobs up in an index file and adds the missing ones. Files over `source_bytes_max` are not parsed."""
+    """Lookup and insertion of blobs in an index database. Files over `source_bytes_max` are not parsed."""
 
     def __init__(self, file: IndexFile, source_bytes_max: int) -> None:
         self.file = file
         self.source_bytes_max = source_bytes_max
         self.parsed_count = self._merged_at_count = 0
-        # Parses that outlasted a deadline. The next run takes them over, so a slow file is not started again and again.
+        # Parses that were still running at a deadline. The next run reuses them instead of restarting a slow file.
         self._unfinished: dict[BlobKey, Future[DerivedBlob]] = {}
 
     def find(self, key: BlobKey) -> BlobRow | None:
-        """The row of a blob under the current size cap, which may differ from the cap that it was indexed with."""
+        """Find a blob's row, applying the current size limit, which may differ from the limit when it was indexed."""
         row = blob_rows.find_blob(self.file.db, key)
         if row is None or row.summary.language is None:
             return row
@@ -65,7 +65,7 @@ class BlobIndexer:
     def add(
         self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], progress: Progress, deadline: float | None
     ) -> None:
-        """Index blobs, each given with a path to `read`. Those that cannot be read or miss the deadline stay out."""
+        """Index blobs, each mapped to a path to `read`. Skip those that cannot be read or miss the deadline."""
         # The lock only keeps two processes from doing the same work.
         with suppress(LockBusy), hold_lock(self.file.path.with_name("parse.lock"), progress, deadline):
             missing = {key: path for key, path in missing.items() if self.find(key) is None}
@@ -93,8 +93,8 @@ class BlobIndexer:
 
     def _commit(self, batch: Mapping[BlobKey, DerivedBlob]) -> None:
         with transaction(self.file.db) as tx:
-            if not self.file.is_current():  # it may belong to another version of Cortex by now
-                raise ChangedMeanwhile("another process rebuilt the index", "ask again", retry_after_ms=100)
+            if not self.file.is_current():  # another version of Cortex may have rebuilt it
+                raise ChangedMeanwhile("another process rebuilt the index", "try again", retry_after_ms=100)
             for key, blob in batch.items():
                 blob_rows.insert_blob(tx, key, blob)
                 self.parsed_count += bool(blob.units)
@@ -105,7 +105,7 @@ class BlobIndexer:
         queue: deque[_QueuedFile] = deque()
         is_parallel = len(missing) >= _PARALLEL_FILES_MIN
         small_files = ThreadPoolExecutor(PARSERS_MAX if is_parallel else 1, "cortex-parse")
-        # Larger files are parsed one at a time. In a queue of their own, they do not hold up the small ones.
+        # Larger files are parsed one at a time in a separate queue, so that they do not delay small ones.
         larger_files = ThreadPoolExecutor(1, "cortex-parse") if is_parallel else small_files
         try:
             for key, path, content in _read_large_last(missing, read):
@@ -138,7 +138,7 @@ class BlobIndexer:
 def _read_large_last(
     missing: Mapping[BlobKey, str], read: Callable[[str], bytes]
 ) -> Iterator[tuple[BlobKey, str, bytes | None]]:
-    """Like `_read_all`. A large file ends the running parsers to have room, so it waits until they are done."""
+    """Yield files like `_read_all`, but large ones last, because they stop the other parsers to free memory."""
     large = {}
     for key, path, content in _read_all(missing, read):
         if content and len(content) > LARGE_FILE_BYTES:
@@ -151,7 +151,7 @@ def _read_large_last(
 def _read_all(
     missing: Mapping[BlobKey, str], read: Callable[[str], bytes]
 ) -> Iterator[tuple[BlobKey, str, bytes | None]]:
-    """Each blob that can be read, with its path and content; None stands for content that is too large to load."""
+    """Yield each readable blob with its path and content. The content is None if it is too large to load."""
     for key, path in missing.items():
         try:
             yield key, path, read(path)

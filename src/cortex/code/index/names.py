@@ -1,7 +1,7 @@
-"""Which blobs define or mention a name.
+"""The index of which blobs define or mention each name.
 
-The lists live in an FTS5 table, which appends where a B-tree would rewrite a page for each name. A token is a letter
-for the role and the name in hexadecimal, so that the tokenizer neither splits nor folds it.
+It is an FTS5 table, because FTS5 appends new entries while a B-tree would rewrite a page for each name. A token is a
+role letter followed by the name in hexadecimal, so that the tokenizer does not split it or change its case.
 """
 
 import heapq
@@ -20,18 +20,17 @@ _BLOB_IDS = msgspec.json.Decoder(list[int])
 
 
 def encode_names(role: str, names: Iterable[str]) -> str:
-    """The tokens for names in one role."""
     return " ".join(role + name[:_NAME_CHARACTERS_MAX].encode(errors="replace").hex() for name in names)
 
 
 def merge_segments(tx: "Tx") -> None:
-    """Join the segments that many commits have left, since each look-up reads all of them."""
+    """Merge the FTS5 segments left by many commits, because every lookup reads all segments."""
     tx.execute("INSERT INTO name (name) VALUES ('optimize')")
 
 
 def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
-    """The blobs of all trees in which a name has this role."""
-    # One row for all blobs: a common name has thousands, and fetching each costs more than finding it.
+    """Find the blobs, in any tree, in which a name has this role."""
+    # Return the blobs as one row. A common name has thousands, and fetching them row by row is slower than the search.
     listed = db.execute(
         "SELECT json_group_array(rowid) FROM name WHERE name MATCH ?", (encode_names(role, [name]),)
     ).get
@@ -39,15 +38,15 @@ def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
 
 
 def list_defined(db: "Tx", blobs: Container[int]) -> list[str]:
-    """The distinct names of the units of these blobs, in order."""
+    """List the distinct symbol names in these blobs, sorted."""
     rows = db.execute("SELECT term, doc FROM name_instance WHERE term > ? AND term < ?", (DEFINED, MENTIONED))
     return [_decode(token) for token in dict.fromkeys(token for token, blob in rows if blob in blobs)]
 
 
 def rank_mentioned(db: "Tx", blobs: Container[int], limit: int) -> list[tuple[str, int]]:
-    """The names that these blobs define and most of them mention, each with that number.
+    """Rank the names defined in these blobs by how many of the blobs mention them. Return names with their counts.
 
-    A name's count over all trees bounds its count in one, so only the top of that order is counted exactly.
+    A name's count over all trees is an upper bound for its count in one, so only the top names are counted exactly.
     """
     best: list[tuple[int, str]] = []
     for token, bound in db.execute(

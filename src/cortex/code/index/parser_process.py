@@ -1,4 +1,4 @@
-"""The main program of a parser process. It ends when its parent closes the pipe, or when a file exceeds a limit."""
+"""Entry point of a parser process. It exits when its parent closes the pipe or a file exceeds a limit."""
 
 import gc
 import sys
@@ -16,19 +16,19 @@ _TRIM_AFTER_BYTES = 48 << 10
 
 def serve(seconds_max: float, bytes_max: int) -> None:
     """Answer requests on standard input until it is closed."""
-    answers = open_response_pipe()
+    responses = open_response_pipe()
     limit_memory(bytes_max)
     gc.freeze()
     gc.disable()
-    write_frame(answers, READY)
+    write_frame(responses, READY)
     while request := read_frame(sys.stdin.buffer):
         content, language = msgspec.msgpack.decode(request, type=tuple[bytes, str])
         limit_time(seconds_max)
         derived = _derive_or_quarantine(content, language)
         limit_time(0)
-        if len(content) > _TRIM_AFTER_BYTES:  # before the answer, upon which the parent measures this process
+        if len(content) > _TRIM_AFTER_BYTES:  # trim first: the parent measures memory when it gets the response
             process_memory.trim()
-        write_frame(answers, msgspec.msgpack.encode(derived))
+        write_frame(responses, msgspec.msgpack.encode(derived))
         gc.collect(0)
 
 

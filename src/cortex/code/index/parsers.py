@@ -1,4 +1,4 @@
-"""The parser processes, shared by all workspaces of this process. A file that breaks one is quarantined."""
+"""The pool of parser processes, shared by all workspaces. A file that crashes a parser is quarantined."""
 
 import atexit
 import signal
@@ -21,8 +21,8 @@ FILE_SECONDS_MAX = 8.0
 PARSER_BYTES_MAX = 256 << 20
 IDLE_SECONDS_MAX = 300
 
-# A syntax tree takes up to a hundred times the bytes of its source. So large files are parsed alone and medium ones
-# only beside small ones, and a process that could not give the memory back is replaced.
+# A syntax tree uses up to 100 times as much memory as its source. So large files are parsed alone, medium ones run
+# concurrently only with small ones, and a process that does not release its memory is replaced.
 MEDIUM_FILE_BYTES = 100 << 10
 LARGE_FILE_BYTES = 256 << 10
 _BUSY_PARSER_MB_MAX = 44
@@ -36,16 +36,16 @@ class _Parser(ChildProcess):
     _is_ready = False
 
     def ask(self, request: bytes) -> bytes:
-        """Wait until the process has started, so that a failed start is not blamed on the file."""
+        """Send a request once the process is ready, so that a startup failure is not attributed to the file."""
         if not self._is_ready and self.receive() != READY:
             self.close()
-            raise Unavailable("a parser process ended at its start", f"`python -m {_MAIN_MODULE}` shows why")
+            raise Unavailable("a parser process exited during startup", f"run `python -m {_MAIN_MODULE}` to see why")
         self._is_ready = True
         return super().ask(request)
 
 
 class ParserPool:
-    """Starts parser processes on demand and keeps idle ones. Any thread may call it."""
+    """A thread-safe pool that starts parser processes on demand and reuses idle ones."""
 
     def __init__(self, seconds_max: float = FILE_SECONDS_MAX, bytes_max: int = PARSER_BYTES_MAX) -> None:
         self._seconds_max = seconds_max
@@ -58,24 +58,24 @@ class ParserPool:
         self._medium_slot = threading.Lock()
 
     def derive(self, content: bytes, language: str) -> DerivedBlob:
-        """Parse one file within the limits. A crash counts against the file only if a new process crashes too."""
+        """Parse one file within the limits. After a crash, retry in a new process before quarantining the file."""
         is_large = len(content) > LARGE_FILE_BYTES
         request = msgspec.msgpack.encode((content, language))
         detail = "the parser crashed or ran out of memory"
         with self._medium_slot if len(content) > MEDIUM_FILE_BYTES else nullcontext(), self._reserve(alone=is_large):
             for get_parser in (self._take, self._start):
                 parser = get_parser()
-                if answer := parser.ask(request):
+                if response := parser.ask(request):
                     size_mb = resident_mb(parser.process.pid)
                     self._release(parser, reuse=size_mb <= _BUSY_PARSER_MB_MAX if size_mb else not is_large)
-                    return msgspec.msgpack.decode(answer, type=DerivedBlob)
+                    return msgspec.msgpack.decode(response, type=DerivedBlob)
                 if -parser.close() == getattr(signal, "SIGPROF", None):
                     detail = f"parsing took more than {self._seconds_max:g} s"
                     break
         return skip_blob(language, len(content), "quarantined", detail)
 
     def warm_up(self) -> None:
-        """Have a process ready, so that the next edit does not wait for one to start."""
+        """Start a process in advance, so that the next edit does not wait for one."""
         if self._slots.acquire(blocking=False):
             try:
                 self._release(self._take(), reuse=True)
@@ -83,7 +83,7 @@ class ParserPool:
                 self._slots.release()
 
     def shrink(self) -> None:
-        """Of the idle processes, keep one small one for the next file."""
+        """Stop all idle processes except one with low memory use."""
         with self._lock:
             idle, self._idle = self._idle, []
         for parser in idle:
@@ -93,20 +93,20 @@ class ParserPool:
             self.warm_up()
 
     def close(self) -> None:
-        """End the idle processes. The pool stays usable."""
+        """Stop the idle processes. The pool remains usable."""
         with self._lock:
             idle, self._idle = self._idle, []
         for parser in idle:
             parser.close()
 
     def close_if_idle(self) -> None:
-        """End the processes if none was needed for a while."""
+        """Stop the processes if none has been used recently."""
         if time.monotonic() - self._used_at > IDLE_SECONDS_MAX:
             self.close()
 
     @contextmanager
     def _reserve(self, *, alone: bool) -> Iterator[None]:
-        """Wait for the right to run one process; `alone`, until it is the only one."""
+        """Wait for a free process slot. With `alone`, wait for all slots."""
         with ExitStack() as slots:
             with self._slot_queue:
                 for _ in range(PARSERS_MAX if alone else 1):

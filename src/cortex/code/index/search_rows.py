@@ -1,4 +1,4 @@
-"""The tables of search in the index file. They hold the blobs of all trees; callers pick those of one."""
+"""Queries on the index's search tables. They cover the blobs of all trees, so callers filter by tree."""
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -6,12 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from cortex.code.index.documents import ORDINAL_BITS, UNIT_RECORD, BlobDocuments
 from cortex.db.connect import Tx, integer
 
-# The tokens `term` and `term!count`: no character of a term sorts before the quotation mark.
+# Matches the tokens `term` and `term!count`. Every character in a term sorts after the quotation mark.
 _TOKENS_OF_TERM = """term >= :term AND term < :term || '"'"""
 
 
 def insert_documents(tx: Tx, blob: int, documents: BlobDocuments) -> None:
-    """Store the documents of a new blob."""
     tx.execute("INSERT INTO search_blob VALUES (?, ?)", (blob, documents.records))
     rows = [(blob << ORDINAL_BITS | ordinal, tokens) for ordinal, tokens in documents.tokens.items()]
     tx.executemany("INSERT INTO word (rowid, tokens) VALUES (?, ?)", rows)
@@ -29,20 +28,20 @@ def delete_documents(tx: Tx, blobs: Iterable[int]) -> None:
 
 
 def read_records(db: Tx, blobs: Sequence[int]) -> dict[int, bytes]:
-    """The unit records of blobs."""
+    """Read the packed symbol records of each blob."""
     sql = "SELECT blob, records FROM json_each(?) JOIN search_blob ON blob = value"
     return dict(db.execute(sql, (json.dumps(blobs),)))
 
 
 def read_postings(db: Tx, term: str) -> Iterator[tuple[int, str]]:
-    """Each count that a term has in some unit, with the row ids of those units, separated by commas."""
+    """Yield each count that a term has in a symbol, with the comma-separated row ids of those symbols."""
     sql = f"SELECT term, group_concat(doc) FROM word_instance WHERE {_TOKENS_OF_TERM} GROUP BY term"
     for token, row_ids in db.execute(sql, {"term": term}):
         yield int(token.partition("!")[2] or 1), row_ids
 
 
 def find_blobs(db: Tx, term: str) -> set[int]:
-    """The blobs that contain a term."""
+    """Find the blobs that contain a term."""
     sql = f"SELECT DISTINCT doc >> {ORDINAL_BITS} FROM word_instance WHERE {_TOKENS_OF_TERM}"
     return {blob for (blob,) in db.execute(sql, {"term": term})}
 
@@ -54,23 +53,23 @@ def insert_vectors(tx: Tx, model: str, vectors: Mapping[int, bytes]) -> None:
 
 
 def read_vectors(db: Tx, model: str, keys: Sequence[int]) -> Iterator[tuple[int, bytes]]:
-    """Those of these keys that have a vector, each with it."""
+    """Yield the key and vector for each of these keys that has a vector."""
     sql = "SELECT value, vector FROM json_each(?) CROSS JOIN text_vector ON text_vector.key = value AND model = ?"
     return db.execute(sql, (json.dumps(keys), model))
 
 
 def read_vectors_after(db: Tx, model: str, last_id: int) -> Iterator[tuple[int, bytes]]:
-    """The keys and vectors that were stored after the row `last_id`."""
+    """Yield the keys and vectors that were stored after the row `last_id`."""
     return db.execute("SELECT key, vector FROM text_vector WHERE id > ? AND model = ?", (last_id, model))
 
 
 def find_last_vector_id(db: Tx) -> int:
-    """The row of the newest vector, or 0."""
+    """Return the row id of the newest vector, or 0."""
     return integer(db, "SELECT coalesce(max(id), 0) FROM text_vector")
 
 
 def read_generation(db: Tx) -> int:
-    """A number that changes whenever rows are deleted from the index."""
+    """Return a number that changes whenever rows are deleted from the index."""
     return integer(db, "SELECT generation FROM state")
 
 

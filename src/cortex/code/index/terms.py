@@ -1,4 +1,4 @@
-"""From text to search terms: identifiers are split, folded and stemmed, in code and in queries alike."""
+"""Conversion of code and queries to search terms, by splitting, lowercasing and stemming identifiers."""
 
 import re
 import string
@@ -14,10 +14,10 @@ from cortex.retrieval.index import unspaced
 IDENTIFIER_BYTES_MAX = 120
 SHAPE_TERMS = 4
 
-# Nearly all longer words are compounds, which are many and are searched for as they are spelled.
+# Longer words are not stemmed. Nearly all are compound names, which people search for by exact spelling.
 _STEMMED_CHARS_MAX = 15
 _CACHED_IDENTIFIERS_MAX = 16_384
-# Longer numbers seldom repeat, and a table of them would push the words out of the cache.
+# Longer numbers rarely repeat, and a numeric table in the source would evict words from the cache.
 _CACHED_DIGITS_MAX = 2
 _IDENTIFIER_BYTES = f"{string.ascii_letters}{string.digits}_".encode() + bytes(range(128, 256))
 _PUNCTUATION_TO_SPACES = bytes(byte if byte in _IDENTIFIER_BYTES else ord(" ") for byte in range(256))
@@ -42,17 +42,17 @@ _ABBREVIATIONS = dict(
 
 # Every identifier of every file is looked up, and a plain dict does that faster than lru_cache.
 _terms_by_identifier: dict[bytes, tuple[str, ...]] = {}
-# SQLite's stemmer works in a buffer of its own.
+# SQLite's stemmer has an internal buffer, so it is not thread-safe.
 _stemming = threading.Lock()
 
 
 def split_words(text: str) -> list[str]:
-    """The words of a text in lower case, with identifiers split at underscores, digits and capitals."""
+    """Split a text into lowercase words, breaking identifiers at underscores, digits and capitals."""
     return [word.lower() for word in _WORD.findall(text)]
 
 
 def list_terms(text: bytes) -> list[str]:
-    """The terms of UTF-8 text, with repeats: one for each word, and one for each compound identifier as a whole."""
+    """List the terms of UTF-8 text, with repeats: one per word, plus one per complete compound identifier."""
     terms: list[str] = []
     for identifier in text.translate(_PUNCTUATION_TO_SPACES).split():
         terms += _terms_by_identifier.get(identifier) or _cache_identifier(identifier)
@@ -60,7 +60,7 @@ def list_terms(text: bytes) -> list[str]:
 
 
 def list_shape_terms(code: bytes) -> list[str]:
-    """Terms that copies of this code share even if every name differs: a MinHash of its lines' punctuation."""
+    """List terms that match copies of this code even after renaming. They are a MinHash of its punctuation."""
     lines = code.translate(None, _NOT_PUNCTUATION).split()
     windows = set(map(b" ".join, zip(lines, lines[1:], lines[2:], strict=False))) or {b" ".join(lines)}
     return [f"#{checksum:x}" for checksum in sorted(map(zlib.crc32, windows))[:SHAPE_TERMS]]
@@ -87,8 +87,8 @@ def _split_identifier(identifier: bytes) -> tuple[str, ...]:
     if identifier.isalpha() and identifier[1:].islower():
         return (_stem_word(text.lower()),)
     words = split_words(text)
-    stems, whole = tuple(map(_stem_word, words)), "".join(words)
-    return (*stems, _stem_word(whole) if len(whole) <= _STEMMED_CHARS_MAX else whole) if len(words) > 1 else stems
+    stems, joined = tuple(map(_stem_word, words)), "".join(words)
+    return (*stems, _stem_word(joined) if len(joined) <= _STEMMED_CHARS_MAX else joined) if len(words) > 1 else stems
 
 
 @lru_cache(_CACHED_IDENTIFIERS_MAX)

@@ -1,7 +1,7 @@
-"""What was last seen in each folder on disk, stored as its differences from a commit.
+"""The last scanned state of each folder on disk, stored as its differences from a commit.
 
-These rows are never trusted: a process that loads them scans the folder next. They spare it reading unchanged files,
-and tell it which changes are new.
+These rows are only a cache: a process always scans the folder after loading them. They let it skip unchanged files and
+see which changes are new.
 """
 
 from array import array
@@ -24,17 +24,17 @@ class TreeRow(NamedTuple):
 
 
 def find_tree(db: Tx, root: Path) -> TreeRow | None:
-    """The row of a folder, if it was seen before."""
+    """Return a folder's row, if the folder has been scanned."""
     return next((TreeRow(*row) for row in db.execute("SELECT * FROM tree WHERE root = ?", (str(root),))), None)
 
 
 def list_trees(db: Tx) -> list[TreeRow]:
-    """All folders that were seen, the most recently changed first."""
+    """List all scanned folders, most recently changed first."""
     return [TreeRow(*row) for row in db.execute("SELECT * FROM tree ORDER BY seen_at DESC, id DESC")]
 
 
 def read_differences(db: Tx, tree: int) -> list[PathChange]:
-    """The entries that differ from the base. `old` has the blob before the latest change, without its mode."""
+    """Read the entries that differ from the base commit. `old` is the blob before the latest change, without a mode."""
     return [
         PathChange(path, FileEntry(previous) if previous else None, FileEntry(oid, mode) if oid else None)
         for path, oid, mode, previous in db.execute(
@@ -44,7 +44,7 @@ def read_differences(db: Tx, tree: int) -> list[PathChange]:
 
 
 def start_tree(tx: Tx, root: Path, base: str | None) -> None:
-    """Give a folder a new base, with no differences."""
+    """Set a folder's base commit and clear its differences."""
     tree = tx.execute(
         "INSERT INTO tree (root, base, revision, seen_at) VALUES (?, ?, '', 0)"
         " ON CONFLICT (root) DO UPDATE SET base = excluded.base RETURNING id",
@@ -54,7 +54,7 @@ def start_tree(tx: Tx, root: Path, base: str | None) -> None:
 
 
 def save_changes(tx: Tx, root: Path, changes: Sequence[PathChange], revision: str) -> None:
-    """Record changes of a folder and the revision that they lead to."""
+    """Record a folder's changes and its resulting revision."""
     tx.execute(
         "UPDATE tree SET revision = ?, seen_at = iif(?, unixepoch(), seen_at) WHERE root = ?",
         (revision, len(changes), str(root)),
@@ -68,13 +68,12 @@ def save_changes(tx: Tx, root: Path, changes: Sequence[PathChange], revision: st
 
 
 def read_fingerprints(db: Tx, tree: int) -> "array[int]":
-    """The fingerprints of a folder's last full scan."""
+    """Read the file fingerprints from a folder's last full scan."""
     packed = db.execute("SELECT fingerprints FROM tree_fingerprints WHERE tree = ?", (tree,)).get
     return array("q", packed if isinstance(packed, bytes) and len(packed) % 8 == 0 else b"")
 
 
 def save_fingerprints(db: Tx, root: Path, fingerprints: "array[int]") -> None:
-    """Replace the fingerprints of a folder."""
     db.execute(
         "INSERT OR REPLACE INTO tree_fingerprints SELECT id, ? FROM tree WHERE root = ?",
         (fingerprints.tobytes(), str(root)),
@@ -82,5 +81,4 @@ def save_fingerprints(db: Tx, root: Path, fingerprints: "array[int]") -> None:
 
 
 def delete_tree(db: Tx, tree: int) -> None:
-    """Forget a folder."""
     db.execute("DELETE FROM tree WHERE id = ?", (tree,))

@@ -1,4 +1,4 @@
-"""One tree as the index sees it: what answers and the resolver read."""
+"""The indexed view of one tree, which queries and the resolver read."""
 
 import re
 from collections.abc import Collection, Hashable, Iterable, Mapping
@@ -24,14 +24,14 @@ from cortex.errors import Invalid, NotFound, TooLarge
 
 _CACHED_UNITS_MAX = 8_000
 _LARGE_RUN_FILES = 200
-# Files in these languages have no calls, so an answer need not say that one was left out.
+# Files in these languages have no calls, so results need not report that one was skipped.
 _LANGUAGES_WITHOUT_CALLS = {None, "json", "yaml", "toml", "html", "css", "sql", "markdown"}
 
 
 class IndexedTree:
-    """A tree joined with the index. It does not change between two calls of `catch_up`.
+    """A tree joined with the index. It changes only when `catch_up` is called.
 
-    Lists come in the order of their paths, so that no answer depends on the order in which files were indexed.
+    Lists are sorted by path, so that results do not depend on the order in which files were indexed.
     """
 
     def __init__(self, workspace: str, tree: Tree, indexer: BlobIndexer) -> None:
@@ -41,7 +41,7 @@ class IndexedTree:
         self.sources: dict[str, int] = {}
         self.paths_by_blob: dict[int, list[str]] = {}
         self.syntax_errors: dict[str, int] = {}
-        # For callers' results that depend on the tree's content alone. Any change empties it.
+        # A cache for results that depend only on the tree's content. It is cleared on every change.
         self.memo: dict[Hashable, Any] = {}
         self._workspace = workspace
         self._indexer = indexer
@@ -67,7 +67,7 @@ class IndexedTree:
 
     @property
     def info(self) -> TreeInfo:
-        """What every answer says about its tree."""
+        """The description of the tree that every result includes."""
         tree, skipped = self.tree, self.skipped()
         left_out = [file.path for file in skipped if _may_hide_calls(file)]
         return TreeInfo(
@@ -85,9 +85,9 @@ class IndexedTree:
         )
 
     def catch_up(self, progress: Progress, deadline: float | None, sibling: "IndexedTree | None" = None) -> None:
-        """Index the paths that changed. Those that could not be indexed stay in `tree.unindexed`.
+        """Index the changed paths. Those that could not be indexed remain in `tree.unindexed`.
 
-        Files that are the same in `sibling`, another view of this index, need not be looked up.
+        Files that are identical in `sibling`, another view of this index, are linked without a database lookup.
         """
         if not self.tree.unindexed:
             return
@@ -98,7 +98,7 @@ class IndexedTree:
         if sibling is not None:
             self._copy_links(sibling)
         if missing := self._link_indexed():
-            if len(missing) >= _LARGE_RUN_FILES:  # make room for the parser processes
+            if len(missing) >= _LARGE_RUN_FILES:  # free memory for the parser processes
                 PROCESS_CACHE.clear()
                 process_memory.trim()
             self._indexer.add(missing, self.tree.read, progress, deadline)
@@ -111,18 +111,17 @@ class IndexedTree:
         self._resolver = self._folder_index = None
 
     def keep_only_answers(self) -> None:
-        """Like `drop_caches`, but the resolver keeps its newest answers."""
+        """Drop the caches, except the resolver's most recent results."""
         resolver = self.resolver
         self.drop_caches()
         resolver.keep_only_answers()
         self._resolver = resolver
 
     def language(self, path: str) -> str | None:
-        """The language of a file."""
         return self.script_languages.get(path) or detect_language(path)
 
     def read(self, path: str) -> bytes:
-        """The exact bytes of a file. Raises NotFound and TooLarge."""
+        """Return the exact bytes of a file. May raise NotFound or TooLarge."""
         return self.tree.read(path)
 
     def locate(self, path: str, start: str = "") -> str:
@@ -130,7 +129,7 @@ class IndexedTree:
         return self.tree.locate(path, start)
 
     def units(self, path: str) -> list[Unit]:
-        """The units of a file by ordinal; none if it is not parsed. The list is shared: do not change it."""
+        """Return a file's symbols by ordinal, or [] if it is not parsed. Do not modify the list, which is shared."""
         blob = self.sources.get(path)
         if blob is None:
             return []
@@ -144,30 +143,30 @@ class IndexedTree:
         return units
 
     def units_named(self, name: str) -> list[tuple[str, Unit]]:
-        """The units with exactly this name, each with its path."""
+        """Return the path and symbol for every symbol with exactly this name."""
         return [(path, unit) for path in self.files_defining(name) for unit in self.units(path) if unit.name == name]
 
     def unit_names(self) -> list[str]:
-        """The distinct names of all units."""
+        """List the distinct names of all symbols."""
         return names.list_defined(self.db, self.paths_by_blob)
 
     def most_mentioned(self, limit: int) -> list[tuple[str, int]]:
-        """The unit names that most files mention, with that number. Identical files count once."""
+        """Return the symbol names that the most files mention, with their counts. Identical files count once."""
         return names.rank_mentioned(self.db, self.paths_by_blob, limit)
 
     def files_defining(self, name: str) -> list[str]:
-        """The files that have a unit with exactly this name."""
+        """Find the files that have a symbol with exactly this name."""
         return self._list_paths(names.find_blobs(self.db, names.DEFINED, name))
 
     def files_matching(self, pattern: re.Pattern[str]) -> list[str]:
-        """The files in whose name the pattern occurs."""
+        """Find the files whose name matches the pattern."""
         return self._folders.match_names(pattern)
 
     def skipped(self) -> list[SkippedPath]:
-        """The paths whose code is missing from answers."""
+        """List the paths that are not indexed, and whose code is therefore missing from results."""
         return sorted([*self._skipped.values(), *self.tree.list_skipped()], key=lambda file: file.path)
 
-    # The rest of the public methods are the resolver's `TreeView`.
+    # The remaining public methods implement the resolver's `TreeView`.
 
     def files_mentioning(self, key: str) -> list[str]:
         return self._list_paths(names.find_blobs(self.db, names.MENTIONED, key))
@@ -214,7 +213,7 @@ class IndexedTree:
         return sorted([path for blob in blobs for path in self.paths_by_blob.get(blob, ())])
 
     def _copy_links(self, sibling: "IndexedTree") -> None:
-        """Link the changed paths that `sibling` has with the same content, except scripts and files with errors."""
+        """Link the changed paths that have the same content in `sibling`, except scripts and files with errors."""
         left_out = sibling.tree.unindexed.union(sibling.syntax_errors, sibling.script_languages)
         pending, files, sibling_files = self.tree.unindexed, self.files, sibling.files
         has_links = bool(self.sources or self._skipped or self._folder_index)
@@ -227,7 +226,7 @@ class IndexedTree:
                 pending.remove(path)
 
     def _link_indexed(self) -> dict[BlobKey, str]:
-        """Link the changed paths to the rows of their blobs. Returns the blobs that have no row yet."""
+        """Link the changed paths to the rows of their blobs. Return the blobs that have no row yet."""
         waiting: dict[str, BlobKey] = {}
         with self.db:
             for path in sorted(self.tree.unindexed):

@@ -1,1 +1,1 @@
-"""For each language, how a file becomes units and a form, and the rules by which its names resolve."""
+"""Language support: lowering files to symbols and an intermediate representation, and name resolution rules."""

@@ -1,4 +1,4 @@
-"""Reads the comment that documents a declaration."""
+"""Extraction of the comment that documents a declaration."""
 
 import re
 
@@ -11,14 +11,14 @@ _DIRECTIVE = re.compile(r"#!|//go:|/[/*] ?(?:eslint-|@ts-|nolint)|# ?(?:rubocop:
 
 
 def read_doc_comment(source: bytes, node: Node, skipped_types: frozenset[str] = frozenset()) -> str:
-    """The comments directly above `node`, without their markers. Nodes of `skipped_types` may stand in between."""
+    """Return the comments directly above `node`, without markers. Nodes of `skipped_types` may be in between."""
     comments: list[str] = []
     for _ in range(_COMMENTS_MAX):
         previous = _find_previous(node)
         if previous is None:
             break
         if previous.type not in skipped_types:
-            if not _documents(source, previous, node):
+            if not _is_doc_comment(source, previous, node):
                 break
             comments.append(source[previous.start_byte : previous.end_byte].decode(errors="replace").rstrip())
             if comments[-1].startswith("/**"):
@@ -28,20 +28,20 @@ def read_doc_comment(source: bytes, node: Node, skipped_types: frozenset[str] = 
 
 
 def strip_markers(comment: str) -> str:
-    """The text of a block comment, or of consecutive line comments."""
+    """Remove the comment markers from a block comment or from consecutive line comments."""
     return (_BLOCK_MARKER if comment.startswith("/*") else _LINE_MARKER).sub("", comment).rstrip()
 
 
 def _find_previous(node: Node) -> Node | None:
-    """The node before this one. A comment above the first statement of a body may lie outside that body."""
+    """Find the preceding node. A comment above a body's first statement may be parsed as outside that body."""
     previous = node.prev_sibling
     if previous is None and (parent := node.parent) is not None:
         return parent.prev_sibling
     return previous
 
 
-def _documents(source: bytes, comment: Node, node: Node) -> bool:
-    """Whether `comment` is one, starts its line, and is not set apart from `node` by a blank line."""
+def _is_doc_comment(source: bytes, comment: Node, node: Node) -> bool:
+    """Check whether `comment` is a comment that starts its line, with no blank line between it and `node`."""
     if not comment.type.endswith("comment"):
         return False
     start = comment.start_byte

@@ -13,14 +13,14 @@ _CONTAINERS = frozenset({"array", "list", "iterable", "set", "generator"})
 
 
 def read_doc_types(docstring: str) -> dict[str, str]:
-    """The type of each parameter by its name, and under `""` that of the result or variable."""
+    """Return each parameter's type by name. The key `""` has the type of the return value or variable."""
     return {
         name if tag == "param" else "": text for tag, text, name in _TAG.findall(docstring) if name or tag != "param"
     }
 
 
 def lower_doc_type(builder: FormBuilder, text: str, lower_name: Callable[[str], int]) -> int:
-    """A value of the type `text`. `lower_name` gives a value of the type that has a name."""
+    """Lower a type written in a doc comment to a value of that type. `lower_name` does this for a plain name."""
     options = []
     for name, arguments, brackets in _OPTION.findall(text):
         if arguments and (name == "Promise" or name.lower() in _CONTAINERS):

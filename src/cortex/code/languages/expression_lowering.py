@@ -16,10 +16,10 @@ _PLAIN_TEXT = ("_fragment", "_content", "escape_sequence")
 
 
 class ExpressionLowering(Lowering):
-    """A language names these handlers for the node types of its own grammar."""
+    """Shared handlers, which each language assigns to the node types of its own grammar."""
 
     def string_value(self, node: Node | None) -> str:
-        """The text of a literal or key without its quotes."""
+        """Return the text of a literal or key without its quotes."""
         return self.text(node).strip("\"'`")
 
     def lower_dotted_name(self, name: str, node: Node, *, is_type: bool = False) -> int:
@@ -30,7 +30,7 @@ class ExpressionLowering(Lowering):
         return value
 
     def lower_string(self, node: Node) -> int:
-        """A string, whose value is known unless something is interpolated."""
+        """Lower a string. Its value is known unless it contains interpolation."""
         if all(part.type.endswith(_PLAIN_TEXT) for part in node.named_children):
             return self.builder.constant("string", self.string_value(node))
         self.lower_children(node)
@@ -44,7 +44,7 @@ class ExpressionLowering(Lowering):
         return self.builder.constant("null")
 
     def lower_binary(self, node: Node) -> int:
-        """A logical operator gives one of its operands; any other gives a primitive."""
+        """Lower a binary expression. A logical operator returns one of its operands, and any other a primitive."""
         operator = self.field_text(node, "operator")
         left = self.lower_field(node, "left")
         if operator not in LOGICAL_OPERATORS:
@@ -59,12 +59,12 @@ class ExpressionLowering(Lowering):
         return right if operator in ("&&", "and") else self.builder.union([left, right])
 
     def lower_conditional(self, node: Node) -> int:
-        """A node with the fields `condition`, `consequence` and `alternative`."""
+        """Lower a node with the fields `condition`, `consequence` and `alternative`."""
         self.lower_field(node, "condition")
         return self.lower_alternatives(map(node.child_by_field_name, ("consequence", "alternative")))
 
     def lower_alternatives(self, nodes: Iterable[Node | None]) -> int:
-        """The value of any one of several nodes, each of which may be skipped."""
+        """Lower several nodes that may each be skipped, and return the union of their values."""
         values = []
         for node in filter(None, nodes):
             with self.builder.block():
@@ -72,13 +72,13 @@ class ExpressionLowering(Lowering):
         return self.builder.union(values) if values else OPAQUE
 
     def lower_return(self, node: Node) -> int:
-        """A `return`. Where it stands in place of a value, it adds none."""
+        """Lower a `return`. When used as an expression, it contributes no value."""
         if node.named_child_count:
             self.builder.add_return(self.lower_last(node))
         return self.lower_null(node)
 
     def lower_guarded(self, node: Node, field: str) -> None:
-        """The condition of an `if` and the statement in `field`, where `a instanceof B` has made `a` a `B`."""
+        """Lower an `if` condition and the statement in `field`, in which `a instanceof B` narrows `a` to `B`."""
         condition = node.child_by_field_name("condition")
         self.lower(condition)
         with self.builder.block():
@@ -90,7 +90,10 @@ class ExpressionLowering(Lowering):
             self.lower_field(node, field)
 
     def merging(self, name: str) -> AbstractContextManager[None]:
-        """Within it, binding `name` keeps an earlier meaning: a type beside a value, or a static method's namesake."""
+        """Return a context in which binding `name` keeps its earlier value too.
+
+        This lets a type and a value, or a static and an instance method, share a name.
+        """
         return self.builder.block() if name in self.builder.scope.bindings else nullcontext()
 
     def bind_merged(self, name: str, value: int) -> None:
@@ -98,10 +101,10 @@ class ExpressionLowering(Lowering):
             self.builder.bind(name, value)
 
     def name_test(self, function: str, title: Node | None) -> str:
-        """The name of a test block. `describe("Cart")` is not called `Cart`, which would hide the class."""
+        """Name a test block. `describe("Cart")` is not named just `Cart`, which would shadow the class."""
         return f'{function}("{" ".join(self.string_value(title).split())[:_TITLE_LENGTH_MAX]}")'
 
 
 def find_children(node: Node | None, *types: str) -> list[Node]:
-    """The children of these types, including keywords."""
+    """Find the children of these types, including keywords."""
     return [] if node is None else [child for child in node.children if child.type in types]

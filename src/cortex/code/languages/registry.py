@@ -1,4 +1,4 @@
-"""The languages that code memory reads, and the one entry point for parsing a file."""
+"""The languages that code memory supports, and the entry point for parsing a file."""
 
 import importlib
 from collections.abc import Callable
@@ -26,16 +26,16 @@ from cortex.errors import ParseError
 DATA_BYTES_MAX = 128 * 1024
 DATA_UNITS_MAX = 100
 MARKUP_BYTES_MAX = 256 * 1024
-# Their macros look like syntax errors too often for a search for broken statements to pay.
+# Macros in these languages often look like syntax errors, so error recovery is usually not worth its cost.
 _PREPROCESSED = ("c", "cpp")
-# Here any error may come from an unclosed string far above it.
+# In these languages, any syntax error may be caused by an unclosed string much earlier in the file.
 _MULTILINE_STRINGS = ("java", "rust", "ruby", "php")
 
 
 class LanguageSupport(NamedTuple):
-    """A language with edges. `parse` may mend the source first, provided that every offset stays the same.
+    """A language with call analysis. `parse` may patch the source first, but must preserve all offsets.
 
-    Its classes are named as `module:Class` below this package, so that a process loads only the languages it meets.
+    Classes are given as `module:Class` within this package, so that a process imports only the languages it needs.
     """
 
     lowering_name: str
@@ -83,13 +83,13 @@ UNITS_ONLY = {
 
 
 def lower_file(data: bytes, language: str) -> ParsedFile:
-    """Parse a file as it is stored. The byte offsets of its units refer to `normalize_source(data)`."""
+    """Parse a file's raw bytes. The byte offsets of its symbols refer to `normalize_source(data)`."""
     source = normalize_source(data)
     if language in UNITS_ONLY:
         return outline_file(source, UNITS_ONLY[language])
     support = WITH_EDGES.get(language)
     if support is None:
-        raise ParseError(f"code memory does not read {language}")
+        raise ParseError(f"code memory does not support {language}")
     tree = support.parse(source, language)
     parsed = support.lowering(source).run(tree.root_node)
     may_hide_units = tree.root_node.has_error if language in _MULTILINE_STRINGS else has_broken_nesting(tree)
@@ -98,15 +98,19 @@ def lower_file(data: bytes, language: str) -> ParsedFile:
     recovered = recover_tree(source, lambda text: support.parse(text, language))
     if recovered is None:
         return parsed
-    mended = replace(support.lowering(source).run(recovered.tree.root_node), error_lines=recovered.error_lines)
-    # Leaving out a statement must uncover a unit or a top-level statement, and not cost most units: it may be a class.
-    before, after = ({unit.qualified_name for unit in file.units} for file in (parsed, mended))
+    repaired = replace(support.lowering(source).run(recovered.tree.root_node), error_lines=recovered.error_lines)
+    # Use the recovered tree only if it reveals a new symbol or top-level statement and keeps at least half of the
+    # symbols, because the removed statement may have been a whole class.
+    before, after = ({unit.qualified_name for unit in file.units} for file in (parsed, repaired))
     uncovers = after - before or recovered.tree.root_node.child_count > tree.root_node.child_count
-    return mended if uncovers and 2 * len(after) >= len(before) else parsed
+    return repaired if uncovers and 2 * len(after) >= len(before) else parsed
 
 
 def rules_for(path: str, head: bytes = b"") -> type[LanguageRules] | None:
-    """The rules of a file's language; None if it has no edges. A script without a suffix needs its `head`."""
+    """Return the rules for a file's language, or None if it has no call analysis.
+
+    For a script without a suffix, pass its first bytes as `head`.
+    """
     support = WITH_EDGES.get(detect_language(path, head) or "")
     return support.rules if support else None
 

@@ -1,4 +1,4 @@
-"""How the resolver sees a tree. Paths are relative, with forward slashes; the root folder is the empty string."""
+"""The resolver's interface to a tree. Paths are relative with forward slashes, and the root folder is ""."""
 
 import posixpath
 from collections import defaultdict
@@ -9,40 +9,40 @@ from cortex.code.units import ParsedFile
 
 
 class TreeView(Protocol):
-    """A tree that does not change during a question. Only `paths` may take time that grows with the tree.
+    """A tree that does not change during a query. Only `paths` may take time proportional to the tree's size.
 
-    Results may come in any order.
+    Results may be in any order.
     """
 
     def paths(self) -> Iterable[str]:
-        """All files."""
+        """Return the paths of all files."""
 
     def has_file(self, path: str) -> bool:
-        """Whether the tree has this file, in any language or none."""
+        """Check whether the tree has this file, whether or not it is source code."""
 
     def has_folder(self, folder: str) -> bool:
-        """Whether any file lies below this folder."""
+        """Check whether there is any file under this folder."""
 
     def files_in(self, folder: str) -> Collection[str]:
-        """The paths of the files directly in a folder."""
+        """Return the paths of the files directly in a folder."""
 
     def files_named(self, name: str) -> Collection[str]:
-        """The paths whose last part is `name`, such as `go.mod`."""
+        """Return the paths whose last part is `name`, such as `go.mod`."""
 
     def folders_named(self, name: str) -> Collection[str]:
-        """The folders whose last part is `name`."""
+        """Return the folders whose last part is `name`."""
 
     def files_mentioning(self, key: str) -> Collection[str]:
-        """The files with this key among their `ParsedFile.mentions`."""
+        """Return the files that have this key in their `ParsedFile.mentions`."""
 
     def form_key(self, path: str) -> Hashable | None:
-        """What identifies a file's form in all trees of the process, such as blob id and language; None if absent."""
+        """Return a process-wide cache key for a file's intermediate representation, or None if it has none."""
 
     def read_form(self, path: str) -> bytes:
-        """A file's `ParsedFile.form`; empty if it has none."""
+        """Return a file's `ParsedFile.form`, or empty bytes if it has none."""
 
     def read_file(self, path: str) -> bytes | None:
-        """The content of a configuration file, such as `tsconfig.json`; None if absent."""
+        """Return the content of a configuration file, such as `tsconfig.json`, or None if it is missing."""
 
 
 class MemoryTree:

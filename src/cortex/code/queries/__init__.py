@@ -1,1 +1,1 @@
-"""The handlers of queries about code, which update a tree before they answer from it."""
+"""Handlers of code queries, which refresh a tree and then answer from it."""

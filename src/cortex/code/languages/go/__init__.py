@@ -1,1 +1,1 @@
-"""Go, with its modules and packages."""
+"""Go support, including modules and packages."""

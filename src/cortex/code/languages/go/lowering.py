@@ -1,4 +1,4 @@
-"""Lowers Go's types, functions, statements and expressions."""
+"""Lowering of Go's types, functions, statements and expressions."""
 
 import re
 
@@ -18,8 +18,6 @@ _CONTAINER_TYPES = frozenset({"slice_type", "array_type", "implicit_length_array
 
 
 class GoLowering(ExpressionLowering):
-    """Lowers a file of Go."""
-
     on_pointer_type = on_parenthesized_type = on_negated_type = on_type_elem = on_type_constraint = Lowering.lower_last
     branches = frozenset({"if_statement", "for_statement", "expression_case", "type_case", "communication_case"})
 
@@ -33,7 +31,7 @@ class GoLowering(ExpressionLowering):
     on_nil = on_true = on_false = ExpressionLowering.lower_null
     on_return_statement = ExpressionLowering.lower_return
 
-    # Types. A declaration becomes a unit, and a use becomes a value of that type.
+    # Types. A declaration becomes a symbol, and a use becomes a value of that type.
 
     def on_type_identifier(self, node: Node) -> int:
         return self.builder.instance(self.lower_type_name(node))
@@ -59,12 +57,12 @@ class GoLowering(ExpressionLowering):
         return self.builder.function_type([], self.lower_field(node, "result"))
 
     def on_parameter_list(self, node: Node) -> int:
-        """The results of a function."""
+        """Lower a function's result list."""
         results = [self.lower_field(declaration, "type") for _, declaration in self.list_parameters(node)]
         return results[0] if len(results) == 1 else self.builder.sequence("tuple", results)
 
     def on_struct_type(self, node: Node) -> int:
-        """A struct without a name."""
+        """Lower an anonymous struct."""
         fields = [
             (self.builder.constant("string", name), self.lower_field(declaration, "type"))
             for name, declaration in self.list_parameters(node.children[-1])
@@ -72,7 +70,7 @@ class GoLowering(ExpressionLowering):
         return self.builder.mapping("struct", fields)
 
     def on_interface_type(self, node: Node) -> None:
-        """An interface without a name may be of any type."""
+        """Lower an anonymous interface, whose value may be of any type."""
         for member in code_children(node):
             self.lower_children(member)
 
@@ -109,7 +107,7 @@ class GoLowering(ExpressionLowering):
             self.builder.bind(self.field_text(node, "type").partition("[")[0].rpartition(".")[2], value)
 
     def lower_type_name(self, node: Node) -> int:
-        """The type itself that a plain, qualified or generic name stands for."""
+        """Lower a plain, qualified or generic name to the type itself, instead of an instance."""
         if node.type == "generic_type":
             node = node.children[0]
         if node.type not in ("type_identifier", "qualified_type"):
@@ -117,7 +115,7 @@ class GoLowering(ExpressionLowering):
         return self.lower_dotted_name(self.text(node), node, is_type=True)
 
     def list_parameters(self, node: Node | None) -> list[tuple[str, Node]]:
-        """Each name in a list such as `a, b int`, with its declaration. One without a name is `_`."""
+        """Return each name in a list such as `a, b int` with its declaration. An unnamed parameter is `_`."""
         return [
             (name, declaration)
             for declaration in code_children(node)
@@ -232,7 +230,7 @@ class GoLowering(ExpressionLowering):
         return self.builder.element(value) if node.children[0].type == "<-" else value
 
     def on_binary_expression(self, node: Node) -> int:
-        """Arithmetic keeps the named type of its operands."""
+        """Lower a binary expression. Arithmetic keeps the named type of its operands."""
         if self.field_text(node, "operator") in ("&&", "||"):
             self.builder.count_branch()
         return self.builder.union(self.lower_each(node))
@@ -250,7 +248,7 @@ class GoLowering(ExpressionLowering):
         return self.builder.call(callee, arguments, node.children[-1])
 
     def on_type_conversion_expression(self, node: Node) -> int:
-        """The grammar also reads the calls `Generic[T](x)` and `table[key](x)` as conversions."""
+        """Lower a conversion, or a call such as `Generic[T](x)` or `table[key](x)` that the grammar parses as one."""
         target, operand = node.children[0], self.lower_field(node, "operand")
         if target.type != "generic_type":
             return self.lower(target)
@@ -283,7 +281,7 @@ class GoLowering(ExpressionLowering):
         return builder.declared(declared, builder.sequence("slice", [value for _, value in pairs]))
 
     def _lower_item(self, element: Node, item_type: Node | None, container: int) -> int:
-        """An item of a composite literal, which may leave out its own type."""
+        """Lower an item of a composite literal, whose type may be omitted."""
         for body in find_children(element, "literal_value"):
             if item_type is not None and item_type.type == "pointer_type":
                 item_type = item_type.children[-1]
@@ -312,7 +310,7 @@ class GoLowering(ExpressionLowering):
         return value
 
     def _lower_values(self, targets: list[Node], right: Node | None) -> list[int]:
-        """A value for each target of an assignment."""
+        """Return a value for each target of an assignment."""
         sources = [right] if right and right.type != "expression_list" else code_children(right)
         if _defines_function(targets, sources):
             return [self._lower_function(sources[0], "function", self.text(targets[0]))]
@@ -331,7 +329,7 @@ class GoLowering(ExpressionLowering):
                 self.declare_unit(kind, target, self.builder.declared(declared, value), node)
 
     def _assign(self, name: str, target: Node, value: int) -> None:
-        """A variable keeps its type. What it is given matters only where that is a function type."""
+        """Assign to a variable, keeping its declared type. The assigned value matters only for function types."""
         bindings = self.builder.scope.bindings.get(name, [])
         if bindings and bindings[0].visibility == bindings[-1].visibility == "scope":
             self.builder.bind(name, self.builder.declared(bindings[0].expression, value))
@@ -344,7 +342,7 @@ class GoLowering(ExpressionLowering):
 
 
 def find_declaration(node: Node) -> Node:
-    """A specification with its keyword `type`, `var` or `const`, unless it stands in a group."""
+    """Return the declaration around a spec, which includes `type`, `var` or `const`. A grouped spec is returned as is."""
     parent = node.parent
     return parent if parent is not None and parent.type.endswith("_declaration") and parent.child_count == 2 else node
 

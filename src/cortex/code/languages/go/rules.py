@@ -1,4 +1,4 @@
-"""How Go's imports lead to folders, and which files of a folder see each other."""
+"""Go's rules for resolving imports to folders, and for which files in a folder share a package."""
 
 import re
 from collections import defaultdict
@@ -28,7 +28,7 @@ _STANDARD_METHODS = split_names("""
 
 
 class GoRules(LanguageRules):
-    """A module is a package: a folder and a slash, followed by which of its test files belong to it."""
+    """Go's resolution rules. A module id is a package's folder, a slash, and which test files it includes."""
 
     family = "go"
     constructors = ()
@@ -52,7 +52,7 @@ class GoRules(LanguageRules):
         return f"{folder}/{_WITH_TESTS if folder == dirname(path) else ''}"
 
     def may_be_inside(self, specifier: str) -> bool:
-        """Without a go.mod the tree's own import path is not known."""
+        """Guess by folder name if there is no go.mod, because the tree's own import path is then unknown."""
         return not self._roots and bool(self.tree.folders_named(specifier.rpartition("/")[2]))
 
     def module_files(self, module: str) -> Sequence[str]:
@@ -68,7 +68,7 @@ class GoRules(LanguageRules):
         return [f"{dirname(path)}/{_EXTERNAL_TESTS if path in self._external_tests else _WITH_TESTS}"]
 
     def find_global_module(self, path: str, name: str) -> str | None:
-        """An imported package that is not named like its folder."""
+        """Find an imported package whose name differs from its folder's."""
         packages = {dirname(file): file for file in sorted(self.tree.files_mentioning(PACKAGE_KEY + name))}
         for folder, file in packages.items():
             for import_path in self._list_import_paths(file):

@@ -1,1 +1,1 @@
-"""JavaScript and TypeScript, with JSX."""
+"""JavaScript and TypeScript support, including JSX."""

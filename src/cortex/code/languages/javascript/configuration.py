@@ -1,4 +1,4 @@
-"""Reads package.json and tsconfig.json. Either may be half edited, so a field of the wrong type counts as absent."""
+"""Parsing of package.json and tsconfig.json. They may be mid-edit, so fields of the wrong type are ignored."""
 
 import json
 import re
@@ -15,7 +15,7 @@ _TRAILING_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
 
 
 def parse_configuration(data: bytes | None) -> JsonObject:
-    """JSON that may have comments and trailing commas; empty if it is missing or malformed."""
+    """Parse JSON that may have comments and trailing commas. Return {} if it is missing or malformed."""
     text = _TRAILING_COMMA.sub(r"\1", _COMMENT.sub(r"\1", decode_source(data or b"")))
     try:
         return as_object(json.loads(text))
@@ -24,12 +24,11 @@ def parse_configuration(data: bytes | None) -> JsonObject:
 
 
 def as_object(value: object) -> JsonObject:
-    """The value if it is a JSON object, otherwise an empty one."""
     return value if isinstance(value, dict) else {}
 
 
 def list_strings(value: object) -> Iterator[str]:
-    """All strings in a value, in order: the targets of `exports` under every condition, for example."""
+    """Yield all strings nested in a value, in order, such as the targets of `exports` under every condition."""
     pending = [value]
     while pending:
         item = pending.pop()
@@ -40,7 +39,7 @@ def list_strings(value: object) -> Iterator[str]:
 
 
 def match_patterns(patterns: JsonObject, specifier: str) -> list[str]:
-    """The targets of a specifier in `paths`, `exports` or `imports`. An exact key wins, then the longest prefix."""
+    """Find a specifier's targets in `paths`, `exports` or `imports`. An exact key wins, then the longest prefix."""
     if specifier in patterns:
         return list(list_strings(patterns[specifier]))
     for pattern in sorted(patterns, key=lambda key: -key.find("*")):

@@ -1,4 +1,4 @@
-"""Lowers the types, imports, exports and declarations of JavaScript and TypeScript."""
+"""Lowering of the types, imports, exports and declarations of JavaScript and TypeScript."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -20,17 +20,17 @@ SEQUENCE_TYPES = frozenset(
      "AsyncGenerator"}
 )  # fmt: skip
 MAPPING_TYPES = frozenset({"Map", "ReadonlyMap", "WeakMap", "Record"})
-# These have the members of their first argument. A promise stands for its value, as `await` does.
+# These types are treated as their first type argument. A promise is treated as its awaited value.
 _WRAPPER_TYPES = frozenset(
     {"Promise", "PromiseLike", "Awaited", "Readonly", "Partial", "Required", "NonNullable", "Pick", "Omit", "Exclude"}
 )
 _PRIMITIVE_TYPES = frozenset({"string", "number", "boolean", "symbol", "bigint"})
 _EMPTY_TYPES = frozenset({"void", "never", "null", "undefined"})
 DEFAULT_EXPORT = "default"
-# The name under which a CommonJS module binds what `require` gives.
+# The hidden name for a CommonJS module's `module.exports`.
 MODULE_EXPORTS = keys.PRIVATE + "exports"
 FUNCTIONS = frozenset({"arrow_function", "function_expression", "generator_function"})
-# Library functions whose result stands for the function that they are given.
+# Library functions whose result is treated as the function passed to them.
 WRAPPERS = frozenset({"memo", "forwardRef", "useCallback", "observer", "debounce", "throttle", "memoize"})
 _CASTS = frozenset({"parenthesized_expression", "as_expression", "satisfies_expression"})
 _SIGNATURES = frozenset({"function_signature", "method_signature"})
@@ -50,11 +50,11 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
-        # The top-level names that are exported as they are, and those that are exported under any name.
+        # The top-level names that are exported under their own name, and those exported under any name.
         self._visible_names: set[str] = set()
         self.exported_names: set[str] = set()
         self.is_module = False
-        # What `this` is: "instance", "class", the name of a hidden variable, or "" where it is unknown.
+        # The meaning of `this`: "instance", "class", the name of a hidden variable, or "" if unknown.
         self.this = ""
         owners = _PROTOTYPE_OWNER.findall(source) if b".prototype" in source else ()
         self.constructor_functions = {name.decode() for name in owners}
@@ -136,7 +136,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     on_instantiation_expression = on_satisfies_expression
 
     def apply_type(self, name: str, arguments: Sequence[int], node: Node) -> int:
-        """A value of the type `name<arguments>`."""
+        """Return a value of the type `name<arguments>`."""
         if name in _WRAPPER_TYPES:
             return arguments[0]
         if name in SEQUENCE_TYPES:
@@ -150,7 +150,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return self.builder.instance(self.lower_dotted_name(name, node, is_type=True), arguments)
 
     def lower_annotation(self, node: Node, field: str, doc_type: str = "") -> tuple[int, str]:
-        """The value and the text of the type in a field, or else of the one from a doc comment."""
+        """Return the value and text of the type annotation in `field`, falling back to `doc_type`."""
         if annotation := node.child_by_field_name(field):
             return self.lower(annotation), self.text(annotation).lstrip(": ")
         return lower_doc_type(self.builder, doc_type, lambda name: self._lower_named_type(name, node)), doc_type
@@ -170,7 +170,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self.lower_children(node)
         if not self.is_module:
             return
-        # A name may be exported below its declaration, so this is settled last.
+        # A name may be exported after its declaration, so visibility is set last.
         for name, bindings in self.builder.scope.bindings.items():
             if name not in self._visible_names:
                 for binding in bindings:
@@ -220,7 +220,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         self.mark_exported(node)
 
     def mark_exported(self, node: Node | None) -> None:
-        """Note the declarations that an exported expression names."""
+        """Mark the declarations that an exported expression refers to as exported."""
         self.is_module = True
         if node is None:
             return
@@ -229,7 +229,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.exported_names.update(self.text(name) for name in names if name and name.type.endswith("identifier"))
 
     def bind_pattern(self, node: Node | None, value: int, visibility: Visibility | None = "scope") -> None:
-        """Declare the names of a pattern; with the visibility None, assign to them."""
+        """Declare the names in a pattern. If `visibility` is None, assign to them instead."""
         if node is None:
             return
         if node.type in ("identifier", "shorthand_property_identifier_pattern"):
@@ -314,7 +314,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     # Functions, classes, interfaces and variables
 
     @contextmanager
-    def using_this(self, this: str) -> Iterator[None]:
+    def use_this(self, this: str) -> Iterator[None]:
         outer, self.this = self.this, this
         try:
             yield
@@ -356,13 +356,13 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
     on_method_signature = on_abstract_method_signature = on_method_definition
 
     def on_field_definition(self, node: Node) -> None:
-        with self.using_this("class" if find_children(node, "static") else "instance"):
+        with self.use_this("class" if find_children(node, "static") else "instance"):
             self._declare(node, node.child_by_field_name("name") or node.child_by_field_name("property"), "field")
 
     on_public_field_definition = on_property_signature = on_enum_assignment = on_field_definition
 
     def on_class_static_block(self, node: Node) -> None:
-        with self.using_this("class"):
+        with self.use_this("class"):
             self.lower_children(node)
 
     def on_class(self, node: Node) -> int:
@@ -387,7 +387,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.lower_field(parameter, "value")
         aliased, statement = self.builder.type_of(self.lower(value)), find_statement(node)
         with self.merging(self.text(name)):
-            self._describe(self.builder.variable("type", self.text(name), aliased, statement, name), statement)
+            self._set_metadata(self.builder.variable("type", self.text(name), aliased, statement, name), statement)
 
     def on_internal_module(self, node: Node) -> None:
         name, body = self.string_value(node.child_by_field_name("name")), node.child_by_field_name("body")
@@ -424,7 +424,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
                 return self.lower(node)
         if name == DEFAULT_EXPORT:
             name = self.field_text(definition, "name") or name
-        self._lower_around(node, definition)
+        self._lower_wrappers(node, definition)
         if definition.type == "class":
             return self._lower_type(definition, "class", name, declaration, name_node)
         if this:
@@ -432,7 +432,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         return self._lower_function_or_constructor(definition, name, declaration, name_node)
 
     def find_definition(self, node: Node | None) -> Node | None:
-        """The function or class that an expression is, apart from casts and wrappers such as `memo`."""
+        """Find the function or class in an expression, looking through casts and wrappers such as `memo`."""
         while node is not None and node.type not in FUNCTIONS and node.type != "class":
             if node.type == "call_expression" and self.field_text(node, "function").removeprefix("React.") in WRAPPERS:
                 node = node.child_by_field_name("arguments")
@@ -456,16 +456,16 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         flags: Sequence[ScopeFlag] = (),
         passed: Sequence[int] = (),
     ) -> int:
-        """Lower a function to a unit that spans `declaration`. `passed` is what a library gives its parameters."""
+        """Lower a function to a symbol that spans `declaration`. `passed` are the arguments that a library supplies."""
         builder, body, own_name = self.builder, node.child_by_field_name("body"), node.child_by_field_name("name")
         statement = find_statement(declaration) if name else node
         decorators = self._lower_decorators(declaration) if kind in ("method", "property") else ()
         with (
             builder.function(kind, name, statement, name_node or own_name, body, flags) as value,
-            self.using_this(self.this if node.type == "arrow_function" else this),
+            self.use_this(self.this if node.type == "arrow_function" else this),
         ):
             if kind not in ("lambda", "test"):
-                self._describe(builder.unit, statement, decorators)
+                self._set_metadata(builder.unit, statement, decorators)
             if own_name and node.type in FUNCTIONS:
                 builder.bind(self.text(own_name), value)
             self._lower_signature(node, passed)
@@ -511,7 +511,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             builder.store(builder.receiver(), name, builder.name(name, node), node)
 
     def _lower_function_or_constructor(self, node: Node, name: str, declaration: Node, name_node: Node | None) -> int:
-        """A function that has a prototype, or is capitalised and fills `this`, is a class and its constructor."""
+        """Lower a function. Treat it as a class if it has a prototype, or is capitalized and assigns to `this`."""
         fills_this = name[:1].isupper() and _ASSIGNS_TO_THIS.search(self.source, node.start_byte, node.end_byte)
         if node.type == "arrow_function" or not (fills_this or name in self.constructor_functions):
             return self.lower_function(node, "function", name, declaration, name_node)
@@ -519,7 +519,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         statement, body = find_statement(declaration), node.child_by_field_name("body")
         name_node = name_node or node.child_by_field_name("name")
         with self.builder.type_definition("class", name, statement, name_node, body) as value:
-            self._describe(self.builder.unit, statement)
+            self._set_metadata(self.builder.unit, statement)
             constructor = self.lower_function(node, "constructor", "constructor", statement, name_node, this="instance")
             self.builder.bind("constructor", constructor)
         return value
@@ -531,7 +531,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         flags: list[ScopeFlag] = ["structural"] if kind in ("interface", "type") else []
         name_node = name_node or node.child_by_field_name("name")
         with self.builder.type_definition(kind, name, statement, name_node, body, flags) as value:
-            self._describe(self.builder.unit, statement, decorators)
+            self._set_metadata(self.builder.unit, statement, decorators)
             self.lower_field(node, "type_parameters")
             for heritage in find_children(node, "class_heritage", "extends_type_clause"):
                 self._add_bases(heritage)
@@ -569,7 +569,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
         kind = {"field": "field", "const": "constant"}.get(keyword, "variable")
         statement, decorators = find_statement(node), self._lower_decorators(node)
         with self.merging(name):
-            self._describe(builder.variable(kind, name, value, statement, target), statement, decorators)
+            self._set_metadata(builder.variable(kind, name, value, statement, target), statement, decorators)
         if initial is not None and self.source.startswith((b"exports =", b"module.exports"), initial.start_byte):
             self.mark_exported(target)
 
@@ -580,16 +580,16 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             return declared if node.child_by_field_name("type") else self.lower_null(node)
         value = self.lower_named(initial, name, node, target, this)
         typed = self.builder.declared(declared, value)
-        # A function or a filled object says more than its declared type, which only types the function's parameters.
+        # A function or non-empty object is more precise than its declared type, which then only types parameters.
         is_explicit = self.find_definition(initial) or (initial.type == "object" and initial.named_child_count)
         return value if is_explicit else typed
 
-    def _lower_around(self, node: Node, definition: Node) -> None:
+    def _lower_wrappers(self, node: Node, definition: Node) -> None:
         """Lower the casts and wrappers of a definition, without the definition."""
         if node != definition:
             for child in node.named_children:
                 if child.start_byte <= definition.start_byte < child.end_byte:
-                    self._lower_around(child, definition)
+                    self._lower_wrappers(child, definition)
                 elif node.type == "call_expression" and child.start_byte == node.start_byte:
                     self.builder.call(self.lower(child), [OPAQUE], node)
                 else:
@@ -606,7 +606,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             self.lower(decorator)
         return decorators
 
-    def _describe(self, unit: Unit, statement: Node, decorators: Sequence[Node] = ()) -> None:
+    def _set_metadata(self, unit: Unit, statement: Node, decorators: Sequence[Node] = ()) -> None:
         unit.docstring = read_doc_comment(self.source, statement, frozenset({"decorator"}))
         unit.decorators = tuple(self.text(decorator).removeprefix("@") for decorator in decorators)
         modifiers = map(self.text, find_children(statement, "accessibility_modifier"))

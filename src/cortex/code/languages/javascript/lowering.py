@@ -1,4 +1,4 @@
-"""Lowers the expressions and statements of JavaScript and TypeScript."""
+"""Lowering of the expressions and statements of JavaScript and TypeScript."""
 
 import re
 
@@ -30,7 +30,7 @@ _SETS_BASE = ("inherits", "util.inherits", "Object.setPrototypeOf")
 
 
 class JavaScriptLowering(JavaScriptDeclarationLowering):
-    """Lowers a file of JavaScript, TypeScript or either with JSX."""
+    """Lowering for JavaScript and TypeScript, with or without JSX."""
 
     branches = frozenset(
         {"if_statement", "for_statement", "for_in_statement", "while_statement", "do_statement", "switch_case",
@@ -81,7 +81,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.spread(self.lower_last(node))
 
     def on_object(self, node: Node) -> int:
-        this = _name_this(node)
+        this = _make_this_name(node)
         unit_count = len(self.builder.units)
         pairs: list[tuple[int | None, int]] = []
         for member in code_children(node):
@@ -151,7 +151,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return value
 
     def on_jsx_opening_element(self, node: Node) -> None:
-        """A component is called with its attributes as one object. A tag in lower case is no component."""
+        """Lower a component as a call that takes its attributes as one object. Lowercase tags are not components."""
         pairs: list[tuple[int | None, int]] = []
         for attribute in node.children_by_field_name("attribute"):
             if attribute.type == "jsx_attribute":
@@ -176,7 +176,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         subject = self.lower_field(node, "right")
         value = builder.element(subject) if find_children(node, "of") else builder.constant("string")
         if left is not None and left.type == "array_pattern":
-            # A loop over a Map gives its keys with their values.
+            # A loop over a Map yields key-value pairs.
             value = builder.union([value, builder.sequence("Array", [value, builder.subscript(subject)])])
         with builder.block(loop=True):
             self.bind_pattern(left, value, "block")
@@ -197,7 +197,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.constant("string", self.string_value(key))
 
     def _lower_member(self, member: Node, this: str) -> tuple[Node, int]:
-        """The key and the value of a member of an object literal."""
+        """Return the key node and the value of a member of an object literal."""
         key = member.child_by_field_name("key") or member.child_by_field_name("name") or member
         name = self.string_value(key)
         if member.type == "pair":
@@ -222,15 +222,15 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
             self.mark_exported(right)
         owner = self.lower_field(left, "object")
         if self.find_definition(right):
-            builder.bind(_name_this(node), owner, "file")
+            builder.bind(_make_this_name(node), owner, "file")
         qualifies = owner_name not in (*_EXPORTS, "this") and right.type != "assignment_expression"
         with builder.qualifier(owner_name if qualifies else ""):
-            value = self.lower_named(right, name, node, member, _name_this(node))
+            value = self.lower_named(right, name, node, member, _make_this_name(node))
         builder.store(owner, name, value, member)
         return value
 
     def _extend_prototype(self, prototype: str, source: Node) -> int:
-        """Give a constructor function the members of an object literal, or any other value as its base."""
+        """Add an object literal's members to a constructor function's class. Any other value becomes its base."""
         name = prototype.removesuffix(_PROTOTYPE)
         if source.type == "call_expression" and self.field_text(source, "function") == "Object.create":
             source = next(iter(code_children(source.children[-1])), source)
@@ -246,7 +246,7 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.instance(extended)
 
     def _lower_special_call(self, node: Node, callee: str, arguments: list[Node]) -> int | None:
-        """Lower a call that imports, derives an object, extends a prototype or declares a test; None for any other."""
+        """Lower a call that imports, derives an object, extends a prototype or declares a test, or else return None."""
         first = arguments[0]
         if callee in ("require", "import") and first.type == "string":
             self.is_module = True
@@ -291,6 +291,6 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.lower_function(node, "lambda", "", node, passed=passed)
 
 
-def _name_this(node: Node) -> str:
-    """The hidden variable that holds the `this` of the functions in an object literal or an assignment."""
+def _make_this_name(node: Node) -> str:
+    """Name the hidden variable that holds `this` for the functions in an object literal or assignment."""
     return f"{keys.PRIVATE}this{node.start_byte}"

@@ -1,4 +1,4 @@
-"""Finds the file behind an import specifier, as Node.js and the TypeScript compiler do."""
+"""Resolution of import specifiers to files, following Node.js and the TypeScript compiler."""
 
 import re
 from collections import defaultdict
@@ -26,18 +26,18 @@ _BUILT_FILE = re.compile(r"(?:\./)?(?:(?:dist|build|lib|out|esm?|cjs|types|src)/
 
 
 class ModuleFinder:
-    """Resolves specifiers in one state of a tree."""
+    """A resolver of import specifiers for one state of a tree."""
 
     def __init__(self, tree: TreeView) -> None:
         self._tree = tree
         self._configurations: dict[str, JsonObject] = {}
 
     def find_file(self, path: str, specifier: str) -> str | None:
-        """The file that `path` imports by `specifier`; None if it is not in the tree."""
+        """Find the file that `path` imports as `specifier`, or None if it is not in the tree."""
         return self._find_first(self._list_targets(path, specifier.partition("?")[0]))
 
     def list_aliases(self, path: str) -> list[str]:
-        """The specifiers that lead to a file without spelling its name, such as the name of its package."""
+        """List the specifiers that resolve to a file without containing its name, such as its package name."""
         return self._aliases.get(path, [])
 
     def _list_targets(self, path: str, specifier: str) -> Iterator[str]:
@@ -55,7 +55,7 @@ class ModuleFinder:
             yield from self._list_entries(*package)
 
     def _list_project_targets(self, path: str, specifier: str) -> Iterator[str]:
-        """The targets by `paths` and `baseUrl`."""
+        """Yield the candidate files according to the `paths` and `baseUrl` options."""
         project = self._find_nearest(path, *_PROJECT_FILES)
         if project is None:
             return
@@ -71,8 +71,8 @@ class ModuleFinder:
             yield join_path(base, specifier)
 
     def _find_option(self, project: str, name: str) -> tuple[str, object]:
-        """A compiler option, and the folder of the file that sets it."""
-        # A project file may only list its parts, such as the tsconfig.app.json beside it.
+        """Find a compiler option. Return the folder of the file that sets it, and its value."""
+        # A project file may only reference others, such as a tsconfig.app.json in the same folder.
         parts = [join_path(dirname(project), part) for part in list_strings(self._read(project).get("references"))]
         pending = [*(part for part in reversed(parts) if dirname(part) == dirname(project)), project]
         for _ in range(_CONFIGURATIONS_MAX):
@@ -91,7 +91,7 @@ class ModuleFinder:
         return next(filter(self._tree.has_file, (target, target + ".json")), join_path(target, "tsconfig.json"))
 
     def _find_package(self, path: str, specifier: str) -> tuple[str, str] | None:
-        """The folder of the nearest package of the tree that a specifier names, and the subpath within it."""
+        """Find the nearest package in the tree that a specifier names. Return its folder and the subpath."""
         parts = _PACKAGE.match(specifier)
         if parts is None or parts[1] not in self._packages:
             return None
@@ -116,8 +116,8 @@ class ModuleFinder:
             candidates += [base + added for base in (target, join_path(target, "index")) for added in _SUFFIXES]
             if suffix == ".js":
                 candidates += [stem + ".jsx", stem + ".d.ts"]
-            if found := next(filter(self._tree.has_file, candidates), None):
-                return found
+            if file := next(filter(self._tree.has_file, candidates), None):
+                return file
         return None
 
     def _find_nearest(self, path: str, *names: str) -> str | None:
@@ -132,7 +132,7 @@ class ModuleFinder:
 
     @cached_property
     def _packages(self) -> dict[str, list[str]]:
-        """The manifests of the tree by the names of their packages."""
+        """The tree's package.json files, by package name."""
         packages = defaultdict(list)
         for manifest in sorted(self._tree.files_named("package.json")):
             if isinstance(name := self._read(manifest).get("name"), str):
@@ -159,7 +159,7 @@ class ModuleFinder:
 
 
 def _list_sources(folder: str, targets: Iterable[str]) -> Iterator[str]:
-    """A package's targets, each after the source from which it is presumably built: `src/a` for `dist/a.js`."""
+    """Yield a package's targets, each preceded by its likely source, such as `src/a` for `dist/a.js`."""
     for target in targets:
         if built := _BUILT_FILE.fullmatch(target):
             yield join_path(folder, "src", built[1])

@@ -1,4 +1,4 @@
-"""Parses valid code that the JavaScript and TypeScript grammars reject. Every offset stays the same."""
+"""Workarounds for valid code that the JavaScript and TypeScript grammars reject. They preserve all offsets."""
 
 import re
 
@@ -17,14 +17,14 @@ _NEWER_KEYWORD = re.compile(
 
 
 def parse_javascript(source: bytes, language: str) -> Tree:
-    """Where a file has errors, try a second reading, and take the one that has fewer."""
+    """Parse a file. If it has errors, retry with workarounds and return the tree with fewer errors."""
     tree = parse_source(source, language)
     if not tree.root_node.has_error:
         return tree
     if language == "javascript":
-        # Flow's annotations are mostly TypeScript's.
+        # Flow's annotation syntax is mostly the same as TypeScript's.
         return min(tree, parse_source(source, "tsx"), key=count_broken_bytes) if b"@flow" in source else tree
-    mended = _NEWER_KEYWORD.sub(lambda keyword: b" " * len(keyword[0]), source)
+    patched = _NEWER_KEYWORD.sub(lambda keyword: b" " * len(keyword[0]), source)
     if language == "typescript":
-        mended = _CALL_SIGNATURE.sub(rb"\1;", mended)
-    return tree if mended == source else min(tree, parse_source(mended, language), key=count_broken_bytes)
+        patched = _CALL_SIGNATURE.sub(rb"\1;", patched)
+    return tree if patched == source else min(tree, parse_source(patched, language), key=count_broken_bytes)

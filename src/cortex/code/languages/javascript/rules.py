@@ -1,4 +1,4 @@
-"""How the names and modules of JavaScript and TypeScript resolve."""
+"""Name and module resolution rules for JavaScript and TypeScript."""
 
 from collections.abc import Sequence
 
@@ -27,7 +27,7 @@ _HOOK_PREFIXES = ("[", "componentDid", "componentWill", "shouldComponent", "getD
 
 
 class JavaScriptRules(LanguageRules):
-    """A module is a file."""
+    """Resolution rules for JavaScript and TypeScript. Each file is a module."""
 
     family = "javascript"
     items_are_attributes = True
@@ -59,7 +59,7 @@ class JavaScriptRules(LanguageRules):
         return self._finder.find_file(path, specifier)
 
     def may_be_inside(self, specifier: str) -> bool:
-        """An alias of a bundler, such as `@/cart` or `components/cart`."""
+        """Check whether a specifier looks like a bundler alias, such as `@/cart` or `components/cart`."""
         first, slash, _ = specifier.partition("/")
         is_folder = bool(slash and self.tree.folders_named(first.removeprefix("@")))
         return is_folder or specifier.startswith((".", "/", "@/", "~", "#", "$"))
@@ -68,7 +68,7 @@ class JavaScriptRules(LanguageRules):
         return name in _HOOKS or name.startswith(_HOOK_PREFIXES)
 
     def global_name(self, name: str) -> str | None:
-        """Any other name may be a function that another script of the same page declares."""
+        """Accept only known globals, because another script on the same page may declare any other name."""
         return name if name in _GLOBALS else None
 
     def import_words(self, path: str) -> Sequence[str]:

@@ -1,1 +1,1 @@
-"""Languages that have units but no edges: shell, SQL, markup and data."""
+"""Outlines for languages that have symbols but no call analysis: shell, SQL, markup and data."""

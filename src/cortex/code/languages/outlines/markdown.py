@@ -20,7 +20,7 @@ _FIRST_PARAGRAPH = re.compile(rb"\s*+((?:[^\s#`~<|].*\n?)*)")
 
 
 def read_markdown(source: bytes) -> list[OutlineEntry]:
-    """A section for each heading, which ends at the next heading of the same or a higher level."""
+    """Return a section for each heading. A section ends at the next heading of the same or a higher level."""
     sections: list[OutlineEntry] = []
     open_sections: list[tuple[int, int]] = []
     for block in _BLOCK.finditer(source):

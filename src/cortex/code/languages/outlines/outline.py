@@ -1,4 +1,4 @@
-"""Turns named ranges of a file into nested units, and limits how many there are."""
+"""Conversion of a file's named ranges into a limited number of nested symbols."""
 
 import re
 from bisect import bisect_right
@@ -17,7 +17,7 @@ _LOCK_FILE = re.compile(rb'^\s*"?(?:lockfileVersion|lock-version|contentHash)"? 
 
 
 class OutlineEntry(NamedTuple):
-    """A named range of bytes. A reader gives entries in the order of their start."""
+    """A named range of bytes. Readers must return entries sorted by `start`."""
 
     kind: str
     name: str
@@ -29,7 +29,7 @@ class OutlineEntry(NamedTuple):
 
 
 class OutlineFormat(NamedTuple):
-    """How the entries of a language are read, from files of what size, and how many of them become units."""
+    """A language's outline reader, with its limits on file size and number of symbols."""
 
     read: Callable[[bytes], Iterable[OutlineEntry]]
     bytes_max: int = 1024 * 1024
@@ -37,7 +37,7 @@ class OutlineFormat(NamedTuple):
 
 
 def outline_file(source: bytes, outline: OutlineFormat) -> ParsedFile:
-    """The units of a file. Where some are left out, the docstring of the module unit says so."""
+    """Outline a file. If any symbols are omitted, the module symbol's docstring says so."""
     lines = source.count(b"\n") + (not source.endswith(b"\n"))
     module = Unit("module", "", "", 1, lines, 0, len(source), body_hash=hash_body(source))
     if reason := _find_reason_to_skip(source, lines, outline):
@@ -68,7 +68,7 @@ def _find_reason_to_skip(source: bytes, lines: int, outline: OutlineFormat) -> s
 
 
 def _keep_outermost(entries: list[OutlineEntry], count: int) -> list[tuple[int, OutlineEntry]]:
-    """At most `count` entries with their depth. The deepest go first, so that each keeps its parent."""
+    """Keep at most `count` entries, with their depths. The deepest are dropped first, so none loses its parent."""
     nested = []
     open_ends: list[int] = []
     for entry in entries:

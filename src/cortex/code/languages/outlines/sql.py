@@ -1,6 +1,6 @@
-"""What a SQL file creates, found by scanning its tokens.
+"""The objects that a SQL file creates, found by scanning its tokens.
 
-The SQL grammar loses the statements that follow a construct of a dialect it does not know, such as a SQLite trigger.
+The SQL grammar is not used, because it loses all statements after unknown syntax such as a SQLite trigger.
 """
 
 import re
@@ -30,7 +30,7 @@ _ROUTINES = frozenset({"function", "procedure", "trigger"})
 
 
 def read_sql(source: bytes) -> Iterator[OutlineEntry]:
-    """An entry for each CREATE statement."""
+    """Yield an entry for each CREATE statement."""
     position = 0
     comment = None
     while token := _TOKEN.search(source, position):

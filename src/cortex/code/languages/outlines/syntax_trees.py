@@ -22,14 +22,14 @@ _LISTS = frozenset({"array", "block_sequence", "flow_sequence"})
 
 
 def read_shell(source: bytes) -> Iterator[OutlineEntry]:
-    """Functions, and the variables that are set at the top level."""
+    """Yield the functions and top-level variables of a shell script."""
     for statement in parse_source(source, "shell").root_node.named_children:
         for node in statement.named_children if statement.type == "declaration_command" else [statement]:
             if node.type == "variable_assignment":
-                yield OutlineEntry("variable", _text(source, node.children[0]), *node.byte_range)
+                yield OutlineEntry("variable", _read_text(source, node.children[0]), *node.byte_range)
         for node in _walk(statement, {"command"}):
             if node.type == "function_definition":
-                name = _text(source, node.child_by_field_name("name"))
+                name = _read_text(source, node.child_by_field_name("name"))
                 inside = _walk(node.children[-1], {"function_definition"})
                 complexity = 1 + sum(inner.type in _SHELL_BRANCHES for inner in inside)
                 docstring = read_doc_comment(source, node)
@@ -37,7 +37,7 @@ def read_shell(source: bytes) -> Iterator[OutlineEntry]:
 
 
 def read_css(source: bytes) -> Iterator[OutlineEntry]:
-    """Rules by their selectors, and at-rules by their prelude."""
+    """Yield CSS rules, named by their selectors, and at-rules, named by their prelude."""
     for node in _walk(parse_source(source, "css").root_node, {"declaration", "selectors"}):
         if node.type in _CSS_RULES:
             name = source[node.start_byte : node.children[-1].start_byte].decode(errors="replace").strip()
@@ -45,14 +45,16 @@ def read_css(source: bytes) -> Iterator[OutlineEntry]:
 
 
 def read_html(source: bytes) -> Iterator[OutlineEntry]:
-    """Elements with an id, the title, headings, scripts and styles."""
+    """Yield the elements that have an id, plus the title, headings, scripts and styles."""
     for node in _walk(parse_source(source, "html").root_node, {"start_tag", "end_tag", "self_closing_tag"}):
         if node.type in ("element", "script_element", "style_element"):
-            yield OutlineEntry("element", _name_element(source, node), *node.byte_range, _text(source, node.child(0)))
+            yield OutlineEntry(
+                "element", _name_element(source, node), *node.byte_range, _read_text(source, node.child(0))
+            )
 
 
 def read_keys(language: str, source: bytes) -> Iterator[OutlineEntry]:
-    """The keys of JSON, YAML or TOML. Items of lists are data and have no names."""
+    """Yield the keys of a JSON, YAML or TOML file. List items are skipped, because they have no names."""
     return _read_keys_below(source, parse_source(source, language).root_node, KEY_DEPTH_MAX)
 
 
@@ -60,8 +62,8 @@ def _read_keys_below(source: bytes, parent: Node, depth: int) -> Iterator[Outlin
     for child in parent.named_children:
         for node in _walk(child, _KEYED | _LISTS):
             if node.type in _KEYED and node.named_child_count:
-                name = re.sub("[\"']", "", _text(source, node.named_child(0)))
-                # The value stays out of the signature: it may be a password.
+                name = re.sub("[\"']", "", _read_text(source, node.named_child(0)))
+                # Leave the value out of the signature, because it may be a password.
                 yield OutlineEntry("section" if node.type in _TABLES else "key", name, *node.byte_range)
                 if depth > 1:
                     yield from _read_keys_below(source, node, depth - 1)
@@ -70,17 +72,17 @@ def _read_keys_below(source: bytes, parent: Node, depth: int) -> Iterator[Outlin
 def _name_element(source: bytes, element: Node) -> str:
     parts = element.children[0].named_children
     for attribute in parts[1:]:
-        key, _, value = _text(source, attribute).partition("=")
+        key, _, value = _read_text(source, attribute).partition("=")
         if key.strip().lower() == "id":
             return value.strip("\"' ")
-    tag = _text(source, parts[0]).lower() if parts else ""
+    tag = _read_text(source, parts[0]).lower() if parts else ""
     if re.fullmatch("title|h[1-6]", tag):
-        return html.unescape(re.sub("<[^<>]*>", "", _text(source, element)[:_HEADING_BYTES_MAX])).strip()
+        return html.unescape(re.sub("<[^<>]*>", "", _read_text(source, element)[:_HEADING_BYTES_MAX])).strip()
     return tag if tag in ("script", "style") else ""
 
 
 def _walk(root: Node, leaves: Collection[str]) -> Iterator[Node]:
-    """The named nodes in source order, without those inside `leaves`."""
+    """Yield the named nodes in source order, without descending into the node types in `leaves`."""
     pending = [root]
     while pending:
         node = pending.pop()
@@ -89,5 +91,5 @@ def _walk(root: Node, leaves: Collection[str]) -> Iterator[Node]:
             pending += reversed(node.named_children)
 
 
-def _text(source: bytes, node: Node | None) -> str:
+def _read_text(source: bytes, node: Node | None) -> str:
     return "" if node is None else source[node.start_byte : node.end_byte].decode(errors="replace")

@@ -1,1 +1,1 @@
-"""PHP, with namespaces, traits and the types of doc comments."""
+"""PHP support, including namespaces, traits and types in doc comments."""

@@ -1,4 +1,4 @@
-"""Lowers PHP. Variables and properties keep the `$` in their names."""
+"""Lowering of PHP. Variables and properties keep the `$` in their names."""
 
 import re
 from contextlib import ExitStack
@@ -28,8 +28,6 @@ _TAKE_NAMES = PhpRules.library_callers | split_names("""
 
 
 class PhpLowering(ExpressionLowering):
-    """Lowers a file of PHP."""
-
     on_optional_type = Lowering.lower_last
     branches = split_names("""
         if_statement else_if_clause for_statement foreach_statement while_statement do_statement case_statement
@@ -55,7 +53,7 @@ class PhpLowering(ExpressionLowering):
     # Namespaces, types, classes and functions
 
     def on_program(self, node: Node) -> None:
-        """The namespace of a file is not a unit, unless the file has several."""
+        """Lower a file. Its namespace becomes a symbol only if the file has several."""
         has_several = len(find_children(node, "namespace_definition")) > 1
         self.builder.share_scope()
         with ExitStack() as stack:
@@ -105,7 +103,7 @@ class PhpLowering(ExpressionLowering):
         return self._lower_class(node, "class", "<class>")
 
     def on_use_declaration(self, node: Node) -> None:
-        """The traits of a class."""
+        """Lower the traits that a class uses."""
         for trait in find_children(node, "name", "qualified_name"):
             self.builder.add_base(self.lower(trait))
         for clause in find_children(node.children[-1], "use_as_clause"):
@@ -149,12 +147,12 @@ class PhpLowering(ExpressionLowering):
         clauses = find_children(node, "base_clause", "class_interface_clause")
         bases = [base for clause in clauses for base in self.lower_each(clause)]
         with builder.type_definition(kind, name, node, node.child_by_field_name("name"), body) as value:
-            self._describe(builder.unit, node)
+            self._set_metadata(builder.unit, node)
             if kind == "enum":
                 builder.bind("from", builder.function_type([], builder.receiver()))
                 builder.bind("tryFrom", builder.function_type([], builder.receiver()))
             self.lower_children(body)
-            # After the body, since the methods of its traits come before inherited ones.
+            # Add bases after the body, because trait methods take precedence over inherited ones.
             for base in bases:
                 builder.add_base(base)
         return value
@@ -163,7 +161,7 @@ class PhpLowering(ExpressionLowering):
         builder, body = self.builder, node.child_by_field_name("body")
         flags: list[ScopeFlag] = ["class_method"] if name and find_children(node, "static_modifier") else []
         with builder.function(kind, name, node, node.child_by_field_name("name"), body, flags) as value:
-            self._describe(builder.unit, node)
+            self._set_metadata(builder.unit, node)
             doc_types = read_doc_types(builder.unit.docstring)
             for parameter in code_children(node.child_by_field_name("parameters")):
                 self._lower_parameter(parameter, doc_types)
@@ -201,7 +199,7 @@ class PhpLowering(ExpressionLowering):
         return OPAQUE if is_template or name in _VAGUE_TYPES else self.builder.instance(self._lower_name(name, node))
 
     def _lower_name(self, name: str, node: Node) -> int:
-        """A class, function or constant."""
+        """Lower the name of a class, function or constant."""
         if name in ("self", "static", "parent"):
             return self.builder.receiver("super" if name == "parent" else "class")
         first, separator, _ = name.partition("\\")
@@ -212,9 +210,9 @@ class PhpLowering(ExpressionLowering):
         return self.builder.attribute(self.builder.shared_namespace(namespace), last, node)
 
     def _declare_unit(self, kind: str, name: Node, value: int, node: Node) -> None:
-        self._describe(self.builder.variable(kind, self.text(name), value, node, name), node)
+        self._set_metadata(self.builder.variable(kind, self.text(name), value, node, name), node)
 
-    def _describe(self, unit: Unit, node: Node) -> None:
+    def _set_metadata(self, unit: Unit, node: Node) -> None:
         attributes = node.child_by_field_name("attributes")
         self.lower(attributes)
         unit.decorators = tuple(self.text(one) for group in code_children(attributes) for one in code_children(group))
@@ -335,11 +333,11 @@ class PhpLowering(ExpressionLowering):
             return callee
         values, keywords = [], []
         for argument in find_children(arguments, "argument"):
-            given = argument.children[-1]
-            if given.type in _STRINGS and function.lstrip("\\") in _TAKE_NAMES:
-                value = self.builder.name(self.string_value(given), given)
+            expression = argument.children[-1]
+            if expression.type in _STRINGS and function.lstrip("\\") in _TAKE_NAMES:
+                value = self.builder.name(self.string_value(expression), expression)
             else:
-                value = self.lower(given)
+                value = self.lower(expression)
             if keyword := self.field_text(argument, "name"):
                 keywords.append(("$" + keyword, value))
             else:
@@ -347,7 +345,7 @@ class PhpLowering(ExpressionLowering):
         return self.builder.call(callee, values, arguments, keywords)
 
     def _lower_property(self, node: Node) -> tuple[int, str]:
-        """The owner and the name of a property. The name is empty where it is computed."""
+        """Return the owner and name of a property. The name is empty if it is computed."""
         owner, name = self.lower(node.children[0]), node.child_by_field_name("name")
         if name is not None and (name.type == "name" or node.type.startswith("scoped")):
             return owner, "$" + self.text(name).lstrip("$")

@@ -1,4 +1,4 @@
-"""How PHP's names resolve: by namespace, wherever a file lies and however it is loaded."""
+"""Name resolution rules for PHP. Names resolve by namespace, regardless of a file's location or how it is loaded."""
 
 from cortex.code.languages.library import index_results, split_names
 from cortex.code.languages.paths import join_path, list_ancestors
@@ -11,7 +11,7 @@ _STANDARD_METHODS = split_names(
 
 
 class PhpRules(LanguageRules):
-    """A module is a file that is included by its path."""
+    """Resolution rules for PHP. A module is a file that is included by its path."""
 
     family = "php"
     constructors = ("__construct",)

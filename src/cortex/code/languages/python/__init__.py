@@ -1,1 +1,1 @@
-"""Python: its lowering into the intermediate form, and its rules for the resolver."""
+"""Python support: lowering to the intermediate representation, and name resolution rules."""

@@ -1,4 +1,4 @@
-"""Lowers Python's annotations into the values that they describe."""
+"""Lowering of Python's type annotations to the values that they describe."""
 
 import ast
 import warnings
@@ -31,13 +31,13 @@ _CONTAINER_NAMES = {
     "tuple": "tuple Tuple",
 }
 _CONTAINERS = {name: container for container, names in _CONTAINER_NAMES.items() for name in names.split()}
-# A subscript of one of these makes a type, so assigning it makes an alias.
+# Subscripting one of these creates a type, so assigning the result creates a type alias.
 TYPE_CONSTRUCTORS = frozenset({*_WRAPPERS, *_CONTAINERS, "Union", "Callable", "Coroutine", "Literal", "type", "Type"})
 
 
 @lru_cache(maxsize=2048)
 def _parse(text: str) -> ast.expr | None:
-    """Annotations may be strings, and the same few recur, so their text is parsed and not their syntax nodes."""
+    """Parse an annotation's text. Unlike syntax nodes, text can be cached and also covers string annotations."""
     try:
         with warnings.catch_warnings(action="ignore"):
             return ast.parse(f"({text}\n)", mode="eval").body
@@ -46,14 +46,13 @@ def _parse(text: str) -> ast.expr | None:
 
 
 class AnnotationLowering:
-    """Lowers the annotation at one node."""
+    """Lowering for the annotation at one syntax node."""
 
     def __init__(self, builder: FormBuilder, node: Node) -> None:
         self.builder = builder
         self.node = node
 
     def lower_text(self, text: str) -> int:
-        """The value that an annotation describes."""
         return self._lower(_parse(text)) if len(text) <= ANNOTATION_LENGTH_MAX else OPAQUE
 
     def _lower(self, annotation: ast.expr | None) -> int:

@@ -1,4 +1,4 @@
-"""Lowers Python's expressions and the targets of its assignments."""
+"""Lowering of Python's expressions and assignment targets."""
 
 import re
 
@@ -19,7 +19,7 @@ _OPERATIONS = frozenset(
     {"binary_operator", "comparison_operator", "unary_operator", "not_operator", "parenthesized_expression"}
 )
 _SCALARS = frozenset({"integer", "float", "none", "true", "false"})
-# A long literal of nothing but numbers is not read item by item.
+# A long literal that contains only numbers is not lowered item by item.
 _NUMBER_TABLE = re.compile(rb"[-\d\s,.()\[\]]{16,}")
 _MUTATORS = frozenset({"append", "appendleft", "add", "insert", "extend", "update", "setdefault"})
 _SPECIAL_CALLS = _MUTATORS | {"cast", "super", "dict", "list", "set", "getattr", "setattr"}
@@ -34,7 +34,7 @@ class PythonExpressions(Lowering):
 
     def __init__(self, source: bytes) -> None:
         super().__init__(source)
-        # By scope and name: where `global` and `nonlocal` send an assignment, and the annotation of a variable.
+        # By scope and name: the scope that `global` or `nonlocal` refers to, and a variable's annotated type.
         self.outer_scopes: dict[tuple[int, str], int] = {}
         self.declared_types: dict[tuple[int, str], int] = {}
         # The names that imports and definitions bind, in any scope.
@@ -43,7 +43,7 @@ class PythonExpressions(Lowering):
         self._operand_lines: dict[str, int] = {}
 
     def lower_annotation(self, node: Node | None) -> int:
-        """The value that an annotation describes. Calls in it, as in `Annotated[int, Depends(f)]`, are lowered too."""
+        """Lower an annotation, including any calls in it, as in `Annotated[int, Depends(f)]`."""
         if node is None:
             return OPAQUE
         text = self.text(node)
@@ -70,9 +70,9 @@ class PythonExpressions(Lowering):
         return self._integers[text]
 
     def lower_operands(self, node: Node) -> int:
-        """Lower arithmetic and comparisons, whose values are not followed, for the calls and references in them.
+        """Lower the calls and references in arithmetic and comparisons, whose own values are not tracked.
 
-        They make up much of some files, so numbers, local variables and names that a line repeats are skipped.
+        Some files consist largely of these, so numbers, local variables and names repeated on a line are skipped.
         """
         scope = self.builder.scope
         variables = scope.bindings if scope.kind == "function" else {}
@@ -125,7 +125,7 @@ class PythonExpressions(Lowering):
             return self.lower_name(node)
         if node_type == "integer":
             return self.on_integer(node)
-        # The grammar reads `[*a.b()]` as `[(*a).b()]`, so the star is looked for in the text.
+        # The grammar parses `[*a.b()]` as `[(*a).b()]`, so look for the star in the source text.
         value = self.lower(node)
         return self.builder.spread(value) if self.source.startswith(b"*", node.start_byte) else value
 
@@ -187,7 +187,7 @@ class PythonExpressions(Lowering):
             self.narrow(condition)
 
     def lower_iteration(self, loop: Node) -> int:
-        """The elements over which a `for` goes."""
+        """Lower the iterable of a `for`, and return its element."""
         iterable = self.lower_field(loop, "right")
         self.builder.call(iterable, (), loop, kind="iterate")
         return self.builder.element(iterable)
@@ -223,7 +223,7 @@ class PythonExpressions(Lowering):
         return self.lower_operands(node)
 
     def narrow(self, condition: Node | None) -> None:
-        """Give a local variable the class that `isinstance` has found, for the rest of the open block."""
+        """Narrow a local variable to the class in an `isinstance` check, for the rest of the open block."""
         if condition is None or condition.end_byte - condition.start_byte > _NARROWING_BYTES_MAX:
             return
         while (
@@ -239,7 +239,7 @@ class PythonExpressions(Lowering):
                 self.narrow_variable(self.text(arguments[0]), arguments[1])
 
     def narrow_variable(self, name: str, classes: Node) -> None:
-        """Built-in types are left out: what is known of a list says more than that it is one."""
+        """Narrow a variable, unless to a built-in type: that would discard what is known about a list's items."""
         scope = self.builder.scope
         if (
             scope.kind == "function"
@@ -289,7 +289,7 @@ class PythonExpressions(Lowering):
             self.assign_target(target, part, visibility)
 
     def assign_name(self, name: str, value: int, visibility: Visibility = "scope") -> None:
-        """Assign a variable, minding its annotation and `global` or `nonlocal`."""
+        """Assign a variable, respecting its annotation and any `global` or `nonlocal` declaration."""
         variable = (self.builder.scope_index, name)
         if type(self.builder.expressions[value]) in (ex.ImportExpr, ex.DefinitionExpr):
             self.defined_names.add(name)
@@ -335,7 +335,7 @@ class PythonExpressions(Lowering):
         return arguments, keywords
 
     def _lower_builtin(self, name: str, arguments: list[int], node: Node) -> int:
-        """The value of a built-in function that amounts to syntax; OPAQUE for any other."""
+        """Lower a built-in function that is modeled directly, such as `super` or `getattr`. Return OPAQUE otherwise."""
         builder = self.builder
         if name == "super" and not arguments:
             return builder.receiver("super")

@@ -1,4 +1,4 @@
-"""Lowers Python's statements, functions and classes."""
+"""Lowering of Python's statements, functions and classes."""
 
 import inspect
 import re
@@ -27,7 +27,7 @@ _DECORATOR_FLAGS: dict[str, ScopeFlag] = {
     "overload": "declaration",
     "wraps": "transparent",
 }
-# Decorators that mark a function and leave it as it is.
+# Decorators that only mark a function and do not change it.
 _MARKERS = frozenset({*_DECORATOR_FLAGS, "abstractmethod", "override", "final"})
 _IMPLICIT_CLASS_METHODS = frozenset({"__new__", "__init_subclass__", "__class_getitem__"})
 _STAR_KINDS: dict[str, ParameterKind] = {"list_splat_pattern": "rest", "dictionary_splat_pattern": "keyword_rest"}
@@ -45,7 +45,7 @@ class _Decorator(NamedTuple):
 
 
 class PythonLowering(PythonExpressions):
-    """Any version of Python 3, and stubs."""
+    """Lowering for all versions of Python 3, including stub files."""
 
     on_else_clause = on_except_clause = Lowering.lower_block
     on_assert_statement = PythonExpressions.on_if_clause
@@ -107,7 +107,7 @@ class PythonLowering(PythonExpressions):
         return not name.startswith("_") and any(base.endswith(("Enum", "Flag")) for base in bases)
 
     def _lower_alias(self, assignment: Node, right: Node, value: int) -> int:
-        """The type that a top-level assignment defines; OPAQUE if it is an ordinary one."""
+        """Return the type that a top-level assignment defines, or OPAQUE if it does not define one."""
         builder = self.builder
         head = last_name(builder.expressions.__getitem__, value)
         if self.field_text(assignment, "type").endswith("TypeAlias") or (
@@ -122,7 +122,7 @@ class PythonLowering(PythonExpressions):
         return value
 
     def _declare(self, kind: str, target: Node | None, value: int, statement: Node) -> None:
-        """Assign a target. The first assignment to a name outside functions is a unit."""
+        """Assign a target. Outside functions, the first assignment to a name creates a symbol."""
         scope = self.builder.scope
         if (
             scope.kind == "function"
@@ -144,7 +144,7 @@ class PythonLowering(PythonExpressions):
         if isinstance(self.builder.expressions[added], ex.SequenceExpr):
             self.builder.store_item(current, OPAQUE, self.builder.element(added))
         elif left is not None and left.type == "identifier":
-            # A counter is no longer the constant that it started as, and a list gains the other's items.
+            # After `+=`, a counter no longer has its initial constant value, and a list also has the added items.
             is_constant = isinstance(self.builder.expressions[added], ex.ConstantExpr)
             with self.builder.block():
                 self.assign_target(left, OPAQUE if is_constant else added)
@@ -158,7 +158,7 @@ class PythonLowering(PythonExpressions):
                 "type", name, self.builder.type_of(self.lower_annotation(node.child_by_field_name("right"))), node
             )
         else:
-            # The grammar also takes `type(x).y = 1` for an alias.
+            # The grammar also parses `type(x).y = 1` as a type alias.
             self.lower_children(node)
 
     def on_return_statement(self, node: Node) -> None:
@@ -222,7 +222,7 @@ class PythonLowering(PythonExpressions):
                 self.lower(child)
 
     def on_as_pattern(self, node: Node) -> int:
-        """`except Error as name`; `with` and `case` bind their own."""
+        """Lower `except Error as name`. The handlers for `with` and `case` bind their own names."""
         caught = self.lower(node.named_child(0))
         if node.parent is not None and node.parent.type == "conditional_expression":
             return caught
@@ -259,7 +259,7 @@ class PythonLowering(PythonExpressions):
             self.builder.bind(variable.name, matched, "block")
 
     def _lower_pattern(self, pattern: Node, subject: int) -> int:
-        """Bind what a pattern captures, and return what the subject is known to be once it matches."""
+        """Bind a pattern's captures, and return the subject's value as narrowed by the match."""
         builder, children = self.builder, code_children(pattern)
         match pattern.type, children:
             case ("dotted_name" | "splat_pattern", [name]):
@@ -362,14 +362,14 @@ class PythonLowering(PythonExpressions):
             self.builder.add_return(self.lower(body))
         return function
 
-    def _lower_function(self, node: Node, whole: Node, decorators: Sequence[_Decorator]) -> None:
+    def _lower_function(self, node: Node, statement: Node, decorators: Sequence[_Decorator]) -> None:
         builder, name_node = self.builder, node.child_by_field_name("name")
         name, is_method = self.text(name_node), builder.scope.kind == "class"
         flags = [flag for decorator in decorators if (flag := decorator.flag)]
         if name in _IMPLICIT_CLASS_METHODS:
             flags.append("class_method")
         parameters, colon = self._lower_defaults(node), _find_colon(node)
-        with builder.function("method" if is_method else "function", name, whole, name_node, colon, flags) as value:
+        with builder.function("method" if is_method else "function", name, statement, name_node, colon, flags) as value:
             self._declare_type_parameters(node, builder.unit.signature)
             self._declare_parameters(parameters, has_receiver=is_method and "static" not in flags)
             if (result := node.child_by_field_name("return_type")) is not None:
@@ -390,7 +390,7 @@ class PythonLowering(PythonExpressions):
                 value = builder.call(decorator.value, [value], decorator.node, kind="decorate")
         self.assign_name(name, value)
 
-    def _lower_class(self, node: Node, whole: Node, decorators: Sequence[_Decorator]) -> None:
+    def _lower_class(self, node: Node, statement: Node, decorators: Sequence[_Decorator]) -> None:
         builder, name_node = self.builder, node.child_by_field_name("name")
         bases, bases_text = (
             code_children(node.child_by_field_name("superclasses")),
@@ -398,7 +398,7 @@ class PythonLowering(PythonExpressions):
         )
         flags: list[ScopeFlag] = ["structural"] if "Protocol" in _WORD.findall(bases_text) else []
         with builder.type_definition(
-            "class", self.text(name_node), whole, name_node, _find_colon(node), flags
+            "class", self.text(name_node), statement, name_node, _find_colon(node), flags
         ) as value:
             self._declare_type_parameters(node, bases_text.rpartition("Generic[")[2])
             for base in bases:
@@ -447,7 +447,7 @@ class PythonLowering(PythonExpressions):
         return ""
 
     def _declare_type_parameters(self, node: Node, header: str) -> None:
-        """Declare those in brackets, and the file's type variables in the header that no outer scope has declared."""
+        """Declare the type parameters in brackets, and any `TypeVar` in the header that no outer scope declares."""
         builder = self.builder
         for parameter in code_children(node.child_by_field_name("type_parameters")):
             name, _, bound = self.text(parameter).partition(":")
@@ -457,12 +457,12 @@ class PythonLowering(PythonExpressions):
         parent = builder.scope.parent
         for name in dict.fromkeys(_WORD.findall(header)) if self.type_variables else ():
             if name in self.type_variables and not (parent and name in builder.scopes[parent].bindings):
-                # The read keeps the type variable from looking unused.
+                # Add a reference, so that the type variable is not reported as unused.
                 builder.name(name, node)
                 builder.type_parameter(name, self.type_variables[name])
 
     def _lower_defaults(self, function: Node) -> list[tuple[Node, int | None]]:
-        """The parameters with their defaults, which run in the scope around the function."""
+        """Return the parameters with their lowered defaults, which are evaluated in the enclosing scope."""
         parameters = code_children(function.child_by_field_name("parameters"))
         return [
             (one, self.lower_field(one, "value") if one.type.endswith("default_parameter") else None)
@@ -495,10 +495,9 @@ class PythonLowering(PythonExpressions):
 
 
 def is_public(name: str) -> bool:
-    """Whether a name is meant for use outside its module or class."""
     return not name.startswith("_") or (name.startswith("__") and name.endswith("__"))
 
 
 def _find_colon(definition: Node) -> Node | None:
-    """The end of a definition's header. Comments may stand between it and the body."""
+    """Find the colon that ends a definition's header. Comments may appear between it and the body."""
     return next((child for child in definition.children if child.type == ":"), None)

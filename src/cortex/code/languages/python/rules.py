@@ -1,4 +1,4 @@
-"""How Python finds modules, and what its built-in functions do."""
+"""Python's rules for finding modules, and the behavior of its built-in functions."""
 
 import builtins
 import posixpath
@@ -10,7 +10,7 @@ from cortex.code.languages.rules import LanguageRules, LibraryResult
 from cortex.code.languages.tree_view import TreeView
 
 _BUILTINS = frozenset(dir(builtins)) - {"_"} | {"exit", "quit", "help"}
-# A stub counts only where there is no source.
+# A stub is used only if there is no source file.
 _MODULE_ENDINGS = ("/__init__.py", ".py", "/__init__.pyi", ".pyi")
 _SOURCE_FOLDERS = ("src", "lib", "python")
 _LITERAL_TYPES = {"int": "Num", "float": "Num"}
@@ -38,7 +38,7 @@ _RESULTS: dict[LibraryResult, str] = {
 
 
 class PythonRules(LanguageRules):
-    """A module is the path of its file, or for a namespace package that of its folder with a trailing slash."""
+    """Python's resolution rules. A module id is a file path, or a namespace package's folder plus a slash."""
 
     family = "python"
     constructors = ("__init__", "__new__")
@@ -120,7 +120,7 @@ class PythonRules(LanguageRules):
         return base + "/" if not base or self.tree.has_folder(base) else None
 
     def may_be_inside(self, specifier: str) -> bool:
-        """Where the root is itself a package, its name is not known, so `any.cart` may be its `cart.py`."""
+        """Allow any top-level name if the root is a package, whose name is unknown: `x.cart` may be its `cart.py`."""
         top, _, rest = specifier.partition(".")
         is_candidate = rest and top not in sys.stdlib_module_names and self.tree.has_file("__init__.py")
         return bool(is_candidate and self._find_below("", rest))

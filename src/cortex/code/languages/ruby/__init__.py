@@ -1,1 +1,1 @@
-"""Ruby, with open classes, mixins and blocks."""
+"""Ruby support, including open classes, mixins and blocks."""

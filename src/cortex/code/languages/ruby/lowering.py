@@ -1,4 +1,4 @@
-"""Lowers Ruby. A block counts as part of the method that contains it."""
+"""Lowering of Ruby. A block counts as part of the method that contains it."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
@@ -37,7 +37,7 @@ class RubyBody(Struct):
 
     receiver: Literal["instance", "class"] = "instance"
     method: str = ""
-    # The instance methods of a class, from which class methods of the same name must be told apart.
+    # The class's instance methods, used to give class methods of the same name a distinct qualified name.
     instance_methods: frozenset[str] = frozenset()
     is_singleton: bool = False
     is_private: bool = False
@@ -45,8 +45,6 @@ class RubyBody(Struct):
 
 
 class RubyLowering(ExpressionLowering):
-    """Lowers a file of Ruby."""
-
     branches = split_names("""
         if elsif unless while until for when in_clause rescue conditional
         if_modifier unless_modifier while_modifier until_modifier rescue_modifier
@@ -70,7 +68,7 @@ class RubyLowering(ExpressionLowering):
     # Classes, modules, methods and assignments
 
     @contextmanager
-    def using_body(self, body: RubyBody) -> Iterator[None]:
+    def use_body(self, body: RubyBody) -> Iterator[None]:
         outer, self.body = self.body, body
         try:
             yield
@@ -87,7 +85,7 @@ class RubyLowering(ExpressionLowering):
     on_module = on_class
 
     def on_singleton_class(self, node: Node) -> None:
-        with self.using_body(RubyBody("class", instance_methods=self.body.instance_methods, is_singleton=True)):
+        with self.use_body(RubyBody("class", instance_methods=self.body.instance_methods, is_singleton=True)):
             self.lower_field(node, "body")
 
     def on_method(self, node: Node) -> None:
@@ -157,7 +155,7 @@ class RubyLowering(ExpressionLowering):
             builder.function(
                 kind, name, node, node.child_by_field_name("name"), header[-1].next_sibling or body, flags
             ) as value,
-            self.using_body(RubyBody("class" if is_singleton else "instance", name)),
+            self.use_body(RubyBody("class" if is_singleton else "instance", name)),
         ):
             builder.unit.docstring = read_doc_comment(self.source, node)
             builder.unit.exported = not outer.is_private
@@ -180,10 +178,10 @@ class RubyLowering(ExpressionLowering):
 
     def alias_method(self, names: Sequence[Node]) -> None:
         if len(names) == 2:
-            alias, original = map(self.symbol_name, names)
+            alias, original = map(self.read_symbol_name, names)
             self.builder.bind(alias, self.builder.attribute(self.builder.receiver(), original, names[1]))
 
-    def symbol_name(self, node: Node | None) -> str:
+    def read_symbol_name(self, node: Node | None) -> str:
         return self.string_value(node).lstrip(":\"'")
 
     def _lower_class(self, node: Node, name_node: Node, body: Node | None, superclass: int) -> None:
@@ -204,7 +202,7 @@ class RubyLowering(ExpressionLowering):
                     builder.share_scope(join_names(namespace, name))
                 if superclass:
                     builder.add_base(superclass)
-                with self.using_body(RubyBody("class", instance_methods=methods)):
+                with self.use_body(RubyBody("class", instance_methods=methods)):
                     self.lower(body)
                 # The module that was included last is searched first, and the superclass after all of them.
                 builder.scope.bases.reverse()
@@ -232,14 +230,14 @@ class RubyLowering(ExpressionLowering):
         return self.builder.attribute(owner, self.field_text(node, "name"), node)
 
     def on_simple_symbol(self, node: Node) -> int:
-        name = self.symbol_name(node)
+        name = self.read_symbol_name(node)
         if self.body.receiver == "class" and not self.body.method:
-            # In a class body, as in `before_save :round`, it may name a method that a framework will call.
+            # In a class body, a symbol as in `before_save :round` may name a method that a framework calls.
             self.builder.call(OPAQUE, [self.builder.attribute(self.builder.receiver(), name, node)], node)
         return self.on_hash_key_symbol(node)
 
     def on_hash_key_symbol(self, node: Node) -> int:
-        return self.builder.constant("Symbol", self.symbol_name(node))
+        return self.builder.constant("Symbol", self.read_symbol_name(node))
 
     def on_super(self, node: Node) -> int:
         arguments = [self.builder.name(parameter.name, node) for parameter in self.builder.scope.parameters]
@@ -308,7 +306,7 @@ class RubyLowering(ExpressionLowering):
     def on_lambda(self, node: Node) -> int:
         with (
             self.builder.function("lambda", "", node, None, node.child_by_field_name("body")) as value,
-            self.using_body(replace(self.body, receiver="instance", variables=set(self.body.variables))),
+            self.use_body(replace(self.body, receiver="instance", variables=set(self.body.variables))),
         ):
             self.lower_callable(node)
         return value
@@ -333,7 +331,7 @@ class RubyLowering(ExpressionLowering):
     def _call_method(self, node: Node, owner: int | None, name: str, arguments: list[Node]) -> int:
         builder, at = self.builder, node.child_by_field_name("method") or node
         if name in _CALLS_BY_NAME and arguments and arguments[0].type == "simple_symbol":
-            callee, arguments = self._find_method(owner, self.symbol_name(arguments[0]), at), arguments[1:]
+            callee, arguments = self._find_method(owner, self.read_symbol_name(arguments[0]), at), arguments[1:]
             if name == "method":
                 return callee
         elif name == "class" and owner is not None:
@@ -351,13 +349,15 @@ class RubyLowering(ExpressionLowering):
         builder = self.builder
         if name == "super" and owner is None:
             return builder.attribute(builder.receiver("super"), self.body.method, node)
-        if owner is None and (name in KERNEL_METHODS or not builder.enclosing_type() or self._is_in_reach(name)):
+        if owner is None and (
+            name in KERNEL_METHODS or not builder.enclosing_type() or self._is_lexically_visible(name)
+        ):
             return builder.name(name, node)
         owner = self.on_self(node) if owner is None else owner
         return owner if name == "new" else builder.attribute(owner, name, node)
 
-    def _is_in_reach(self, name: str) -> bool:
-        """Whether a name is a function at the top of this file, or may be a `let` of the open test."""
+    def _is_lexically_visible(self, name: str) -> bool:
+        """Check whether a name is a top-level function in this file, or may be a `let` of the open test."""
         bindings = self.builder.scopes[0].bindings.get(name, ())
         return self.builder.unit.kind == "test" or any(binding.visibility == "scope" for binding in bindings)
 
@@ -371,14 +371,14 @@ class RubyLowering(ExpressionLowering):
                 values.append(self.lower(argument))
             elif symbols := find_children(argument, "simple_symbol"):
                 builder.call(
-                    self._find_method(builder.element(owner), self.symbol_name(symbols[0]), argument), [], argument
+                    self._find_method(builder.element(owner), self.read_symbol_name(symbols[0]), argument), [], argument
                 )
             else:
                 keywords.append(("block", self.lower_last(argument)))
         return values, keywords
 
     def _lower_pair_value(self, pair: Node) -> int:
-        """The value of `key: value`, `key:` or `**value`."""
+        """Return the value of `key: value`, `key:` or `**value`."""
         if pair.type != "pair":
             return self.lower_last(pair)
         value = pair.child_by_field_name("value")
@@ -388,9 +388,9 @@ class RubyLowering(ExpressionLowering):
         builder = self.builder
         item = builder.subscript(owner) if method in _ITERATORS else owner if method in ("tap", "then") else OPAQUE
         parameters = code_children(block.child_by_field_name("parameters"))
-        # With two parameters `each` gives the key and the value of a hash.
+        # With two parameters, `each` yields the key and value of a hash.
         item_position = int(len(parameters) == 2 and not method.startswith("each_with"))
-        with builder.block(loop=True), self.using_body(replace(self.body, variables=set(self.body.variables))):
+        with builder.block(loop=True), self.use_body(replace(self.body, variables=set(self.body.variables))):
             for position, parameter in enumerate(parameters):
                 for variable in find_children(parameter, "identifier") or [parameter]:
                     self.body.variables.add(self.text(variable))
@@ -398,7 +398,7 @@ class RubyLowering(ExpressionLowering):
             return self.lower_field(block, "body")
 
     def _declare(self, node: Node, name: str, arguments: list[Node]) -> bool:
-        """Lower a call that declares something, and say whether it was one."""
+        """Lower a call if it is a declaration, such as `require` or `attr_reader`. Return whether it was."""
         builder = self.builder
         if name in ("require", "require_relative", "autoload") and arguments and arguments[-1].type == "string":
             self.lower(arguments[-1])
@@ -415,7 +415,7 @@ class RubyLowering(ExpressionLowering):
         elif name == "alias_method":
             self.alias_method(arguments)
         elif name in _VISIBILITIES:
-            with self.using_body(replace(self.body, is_private=name.startswith("private"))):
+            with self.use_body(replace(self.body, is_private=name.startswith("private"))):
                 self.lower_alternatives(argument for argument in arguments if argument.type != "simple_symbol")
         else:
             return False
@@ -424,22 +424,22 @@ class RubyLowering(ExpressionLowering):
     def _declare_attributes(self, node: Node, symbols: list[Node], *, is_writable: bool) -> None:
         builder = self.builder
         for symbol in symbols:
-            name = self.symbol_name(symbol)
+            name = self.read_symbol_name(symbol)
             value = builder.attribute(builder.receiver(), "@" + name, symbol)
             builder.variable("field", name, builder.function_type([], value), node, symbol)
             if is_writable:
                 builder.store(builder.receiver(), "@" + name, OPAQUE, symbol)
 
     def _declare_block(self, node: Node, name: str, arguments: list[Node], block: Node) -> bool:
-        """Lower a call whose block is a test, a method or a `let`, and say whether it was one."""
+        """Lower a call if its block defines a test, a method or a `let`. Return whether it did."""
         first = arguments[0] if arguments else None
         if name in _TEST_BLOCKS and not self.body.method:
             self._lower_test(node, name, first, block)
         elif name == "define_method" and first is not None and first.type == "simple_symbol":
-            self.define_method(self.symbol_name(first), node, block)
+            self.define_method(self.read_symbol_name(first), node, block)
         elif name in ("let", "let!", "subject") and self.builder.unit.kind == "test":
             value = self._lower_inline_block(block, OPAQUE, name)
-            self.builder.bind(self.symbol_name(first) or name, self.builder.function_type([], value))
+            self.builder.bind(self.read_symbol_name(first) or name, self.builder.function_type([], value))
         else:
             return False
         return True
@@ -448,7 +448,7 @@ class RubyLowering(ExpressionLowering):
         builder = self.builder
         with (
             builder.function("test", self.name_test(name, title), node, title, block),
-            self.using_body(replace(self.body, receiver="instance", variables=set(self.body.variables))),
+            self.use_body(replace(self.body, receiver="instance", variables=set(self.body.variables))),
         ):
             if title is not None and title.type in ("constant", "scope_resolution"):
                 described = self.lower(title)

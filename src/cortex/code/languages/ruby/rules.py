@@ -1,4 +1,4 @@
-"""How Ruby's names resolve: all files share one namespace of constants, whether they require each other or not."""
+"""Name resolution rules for Ruby. All files share one namespace of constants, with or without `require`."""
 
 from posixpath import dirname
 
@@ -23,7 +23,7 @@ _LOAD_FOLDERS = ("lib", "spec", "test", "")
 
 
 class RubyRules(LanguageRules):
-    """A module is a file, and matters only for the dependencies between files."""
+    """Ruby's resolution rules. A module is a file, and is used only for dependencies between files."""
 
     family = "ruby"
     constructors = ("initialize",)
@@ -51,7 +51,7 @@ class RubyRules(LanguageRules):
         return next((file for file in files if file != path and self.tree.has_file(file)), None)
 
     def global_name(self, name: str) -> str | None:
-        """Any other name may be defined at run time, or be a base whose subclasses get their methods that way."""
+        """Accept only core names. Others may be defined at run time, or be bases that generate methods at run time."""
         return name if name in KERNEL_METHODS or name in _CORE_CLASSES else None
 
     def is_called_implicitly(self, name: str) -> bool:

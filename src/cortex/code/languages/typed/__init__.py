@@ -1,1 +1,1 @@
-"""The languages whose calls follow from declared types: Java, Kotlin, C#, Rust, C and C++."""
+"""Statically typed languages, whose calls are resolved from declared types: Java, Kotlin, C#, Rust, C and C++."""

@@ -12,7 +12,7 @@ from cortex.code.form.expressions import OPAQUE
 
 
 class TypedBuilder(FormBuilder):
-    """Builds the form of a file in one of these languages."""
+    """A `FormBuilder` with the extra expressions for statically typed languages."""
 
     def invoke(
         self,
@@ -23,7 +23,7 @@ class TypedBuilder(FormBuilder):
         keywords: Sequence[tuple[str, int]] = (),
         kind: ex.CallKind = "call",
     ) -> int:
-        """A call that may have type arguments."""
+        """Add a call that may have type arguments."""
         index = self.call(self.mark_called(callee), arguments, node, keywords, kind)
         call = self.expressions[index]
         assert isinstance(call, ex.CallExpr)
@@ -33,55 +33,55 @@ class TypedBuilder(FormBuilder):
     def call_with_names(
         self, callee: int, passed: Sequence[tuple[str, int]], node: Node, type_arguments: Sequence[int] = ()
     ) -> int:
-        """A call whose arguments come with their names, which are empty for positional ones."""
+        """Add a call from (name, value) arguments. Positional arguments have an empty name."""
         positional = [value for name, value in passed if not name]
         return self.invoke(callee, positional, node, type_arguments, [pair for pair in passed if pair[0]])
 
     def call_operator(self, owner: int, name: str, arguments: Sequence[int], node: Node) -> int:
-        """A call that the syntax implies, if the type of `owner` has the method."""
+        """Add an implicit call, which creates an edge only if the type of `owner` has the method."""
         if isinstance(self.expressions[owner], ex.OpaqueExpr | ex.ConstantExpr):
             return OPAQUE
         return self.invoke(self.attribute(owner, name, node), arguments, node, kind="operator")
 
     def call_base_constructor(self, node: Node) -> None:
-        """The call with which a constructor begins unless it spells out another."""
+        """Add the implicit base constructor call at the start of a constructor."""
         owner = self.enclosing_type()
         if owner is not None and self.scopes[owner].bases:
             self.call(self.receiver("super"), [], node, kind="operator")
 
     def hand_over(self, value: int, node: Node) -> None:
-        """Give a value to code that is not followed. A function or class is then possibly called from here."""
+        """Mark a value as passed to unanalyzed code. If it is a function or class, it is possibly called from here."""
         self.call(OPAQUE, [value], node, kind="operator")
 
     def mark_called(self, index: int) -> int:
-        """Say that a name means a function, where a variable may have the same name."""
+        """Mark a name as referring to a function, because a variable may have the same name."""
         if isinstance(name := self.expressions[index], ex.NameExpr | ex.AttributeExpr):
             name.is_called = True
         return index
 
     def mark_type(self, index: int) -> int:
-        """Say that a name means a type, where a variable or function may have the same name."""
+        """Mark a name as referring to a type, because a variable or function may have the same name."""
         if isinstance(name := self.expressions[index], ex.NameExpr):
             name.is_type = True
         return index
 
     def read_item(self, owner: int, method: str, arguments: Sequence[int], node: Node) -> int:
-        """`owner[...]`, which runs `method` for a class of the project."""
+        """Add `owner[...]`, which calls `method` if the owner's class is in the tree."""
         return self.declared(self.call_operator(owner, method, arguments, node), self.subscript(owner))
 
     def class_of(self, instance: int) -> int:
-        """The class of an instance, by its name where that is at hand: the search for callers goes by names."""
+        """Return an instance's class, as a name expression if possible, because callers are searched for by name."""
         expression = self.expressions[instance]
         return expression.type if isinstance(expression, ex.InstanceExpr) else self.type_of(instance)
 
     def has_type_arguments(self, instance: int) -> bool:
-        """Whether an expression is an instance of a generic type."""
+        """Check whether an expression is an instance of a generic type."""
         expression = self.expressions[instance]
         return isinstance(expression, ex.InstanceExpr) and bool(expression.arguments)
 
     @contextmanager
     def top_level(self) -> Iterator[None]:
-        """Leave all open scopes for a while, as a preprocessor's definitions do."""
+        """Switch to the file's top-level scope temporarily, as needed for preprocessor definitions."""
         place = self.scope_index, self.block_index
         self.move_to(0, 0)
         try:
@@ -90,41 +90,41 @@ class TypedBuilder(FormBuilder):
             self.move_to(*place)
 
     def own_instance(self) -> int:
-        """An instance of the type whose body is open."""
+        """Add an instance of the type whose body is open."""
         return self.instance(self.scope.start)
 
     def array_of(self, element: int) -> int:
-        """An array of any length."""
+        """Add an array of unknown length."""
         return self.collection("array", element)
 
     def join(self, values: Sequence[int]) -> int:
-        """Any of those values that are known."""
+        """Add the union of the values, ignoring unknown ones."""
         known = [value for value in values if value]
         return self.union(known) if known else OPAQUE
 
     def generated_function(self, result: int) -> int:
-        """A function that the compiler writes. Calling it gives `result` and no edge."""
+        """Add a compiler-generated function. Calling it returns `result` and creates no edge."""
         return self._add(ex.SignatureExpr((), result, generated=True))
 
     def add_enum_functions(self) -> None:
-        """Declare what the JVM adds to the open enum."""
+        """Declare the methods that the JVM generates for the open enum."""
         self.bind("values", self.generated_function(self.array_of(self.own_instance())))
         self.bind("valueOf", self.generated_function(self.own_instance()))
 
     def receiver_function_type(self, receiver: int, parameters: Sequence[int], result: int) -> int:
-        """A `function_type` in whose lambdas `receiver` is `this`."""
+        """Add a function type whose lambdas have `receiver` as `this`."""
         return self._add(ex.SignatureExpr(tuple(parameters), result, receiver))
 
     def lambda_receiver(self) -> int:
-        """The `this` that the open lambda gets from the function to which it is passed."""
+        """Add the `this` that the open lambda receives from the function that it is passed to."""
         return self._add(ex.ParameterExpr(self.scope_index, ex.LAMBDA_RECEIVER))
 
     def alias_parameter(self, position: int) -> int:
-        """A type parameter of a type alias."""
+        """Add a type parameter of a type alias."""
         return self._add(ex.TypeParameterExpr(ex.ALIAS_SCOPE, position, OPAQUE))
 
     def forward_members(self, target: int) -> None:
-        """Look in `target` for the members that the open type lacks: a companion object, or what `Deref` gives."""
+        """Look up members that the open type lacks in `target`, such as a companion object or a `Deref` target."""
         self.bind(ex.FORWARD, target)
 
     def import_name(self, dotted_name: str, node: Node, alias: str = "") -> None:
@@ -133,5 +133,5 @@ class TypedBuilder(FormBuilder):
         self.bind(alias or name, self.import_module(owner, node, name), "file")
 
     def import_everywhere(self, owner: int) -> None:
-        """Like `import_all`, for all files."""
+        """Apply `import_all` to every file."""
         self._lists[keys.GLOBAL_IMPORTS].append(owner)

@@ -1,4 +1,4 @@
-"""Lowers C, and the parts of C++ that work the same way."""
+"""Lowering of C, and of the parts of C++ that work the same way."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -21,7 +21,7 @@ _TYPE_KINDS = {"class_specifier": "class", "enum_specifier": "enum"}
 
 
 class CLowering(TypedLowering):
-    """All files share the global names. A macro with parameters is a function; a prototype is a `declaration`."""
+    """Lowering for C. Global names are shared by all files, and a macro with parameters is treated as a function."""
 
     branches = frozenset(
         {"if_statement", "for_statement", "for_range_loop", "while_statement", "do_statement"}
@@ -49,7 +49,7 @@ class CLowering(TypedLowering):
         return field_of(node, "argument"), field_of(node, "field")
 
     def apply_layers(self, base: int, layers: Sequence[Node]) -> int:
-        """The type that the layers of a declarator make of `base`."""
+        """Apply a declarator's layers (pointers, arrays, parameter lists) to the type `base`."""
         for layer in layers:
             if layer.type.endswith("function_declarator"):
                 base = self.builder.function_type(self.lower_each(field_of(layer, "parameters")), base)
@@ -58,7 +58,8 @@ class CLowering(TypedLowering):
             elif base == self.builder.constant("void"):
                 base = OPAQUE
             elif layer.type == "array_declarator" and self.builder.has_type_arguments(base):
-                # Any other array is taken for its element, but subscripting a container would go one level too deep.
+                # Other arrays are treated as their element, but for an array of containers a subscript would then go
+                # one level too deep.
                 base = self.builder.array_of(base)
             self.lower_field(layer, "size")
         return base
@@ -130,7 +131,7 @@ class CLowering(TypedLowering):
     def initialize(self, braces: Node | None, owner: int, type_node: Node | None) -> list[int]:
         """Store the items of an initializer list in the fields of `owner`, and return them.
 
-        The struct may be declared in another file, so a name without a designator is stored as `position_field`.
+        The struct may be declared in another file, so items without a designator are stored by their position.
         """
         items, type_name = [], self.simple_name(field_of(type_node, "name") or type_node)
         for position, item in enumerate(code_children(braces)):
@@ -144,7 +145,9 @@ class CLowering(TypedLowering):
             if field or (
                 type_name and item.type in ("identifier", "pointer_expression") and not self.text(item).isupper()
             ):
-                self.builder.store(owner, self.text(field) or position_field(type_name, position), items[-1], item)
+                self.builder.store(
+                    owner, self.text(field) or make_position_field_name(type_name, position), items[-1], item
+                )
         return items
 
     def on_field_expression(self, node: Node) -> int:
@@ -177,7 +180,7 @@ class CLowering(TypedLowering):
             self.lower_field(node, "body")
 
     def declare_bindings(self, name: Node | None, value: int) -> None:
-        """Declare a local variable, or those of `auto [a, b]`."""
+        """Declare a local variable, or the variables of `auto [a, b]`."""
         parts = code_children(name)
         for position, part in enumerate(parts):
             self.declare_local(part, self.builder.element(value, position))
@@ -303,7 +306,7 @@ class CLowering(TypedLowering):
                 self.builder.add_base(self.lower_type(base))
 
     def _link_positions(self, body: Node, type_names: list[str]) -> None:
-        """Let each field that may point to a function see what initializer lists put at its position."""
+        """Connect each possible function pointer field to the values that initializer lists store at its position."""
         fields = [
             (field, read_declarator(declarator))
             for field in find_children(body, "field_declaration")
@@ -314,14 +317,16 @@ class CLowering(TypedLowering):
                 one.type == "function_declarator" for one in declarator.layers
             ):
                 for type_name in type_names:
-                    self.builder.bind(position_field(type_name, position), self.builder.function_type((), OPAQUE))
+                    self.builder.bind(
+                        make_position_field_name(type_name, position), self.builder.function_type((), OPAQUE)
+                    )
                     stored = self.builder.attribute(
-                        self.builder.own_instance(), position_field(type_name, position), field
+                        self.builder.own_instance(), make_position_field_name(type_name, position), field
                     )
                     self.builder.store(self.builder.receiver(), self.text(declarator.name), stored, field)
 
     def on_macro_type_specifier(self, node: Node) -> None:
-        """The grammar takes a call for a type where an argument looks like a declaration."""
+        """Lower a call that the grammar parsed as a type because an argument looks like a declaration."""
         self.builder.invoke(self.lower_field(node, "name"), [self.lower_type_field(node)], node)
 
     def on_enumerator(self, node: Node) -> None:
@@ -447,7 +452,7 @@ class CLowering(TypedLowering):
             ):
                 self._create_variable(node, declared, items)
         if self.has_classes and node.type == "field_declaration" and not declarator.layers:
-            # Some constructor runs for a field.
+            # A field of class type is constructed implicitly, by an unknown constructor.
             self.builder.hand_over(self.builder.class_of(declared), node)
         if declarator.name and declarator.name.type == "structured_binding_declarator":
             self.declare_bindings(declarator.name, value)
@@ -465,6 +470,6 @@ class CLowering(TypedLowering):
     on_field_declaration = on_declaration
 
 
-def position_field(type_name: str, position: int) -> str:
-    """A second name for the field of a struct at a position."""
+def make_position_field_name(type_name: str, position: int) -> str:
+    """Return the alias for the struct field at a position."""
     return f"{type_name}#{position}"

@@ -1,4 +1,4 @@
-"""Reads the declarators of C and C++, which wrap a name in pointers, arrays and parameter lists."""
+"""Parsing of C and C++ declarators, which wrap a name in pointers, arrays and parameter lists."""
 
 from typing import NamedTuple
 
@@ -10,7 +10,7 @@ _LAYERS = ("function_declarator", "pointer_declarator", "reference_declarator", 
 
 
 class Declarator(NamedTuple):
-    """`layers` go from the outside in, which is the order in which they apply to the type before them."""
+    """A parsed declarator. `layers` are listed outermost first, the order in which they apply to the base type."""
 
     name: Node | None
     layers: list[Node]
@@ -23,7 +23,6 @@ class Declarator(NamedTuple):
 
 
 def read_declarator(node: Node | None) -> Declarator:
-    """Take a declarator apart."""
     layers, value = [], field_of(node, "value")
     while node is not None and node.type.endswith("_declarator") and node.type != "structured_binding_declarator":
         if node.type.endswith(_LAYERS):
@@ -39,7 +38,7 @@ def read_declarator(node: Node | None) -> Declarator:
 
 
 def split_qualifiers(name: Node | None) -> tuple[list[Node], Node | None]:
-    """The `a` and `b` of `a::b::c`, and the `c`."""
+    """Split `a::b::c` into the qualifiers `[a, b]` and the name `c`."""
     qualifiers = []
     while name is not None and name.type == "qualified_identifier":
         if qualifier := field_of(name, "scope"):

@@ -1,4 +1,4 @@
-"""Lowers what C++ adds to the declarations of C."""
+"""Lowering of the declarations that C++ adds to C."""
 
 from typing import ClassVar
 
@@ -13,7 +13,7 @@ _TEST_MACROS = frozenset({"TEST", "TEST_F", "TEST_P", "TYPED_TEST", "TYPED_TEST_
 
 
 class CppLowering(CLowering):
-    """Adds namespaces, templates, constructors and operators. It also reads every `.h` file."""
+    """Lowering for C++, adding namespaces, templates, constructors and operators. All `.h` files use it."""
 
     has_classes = True
     operators: ClassVar = {symbol: f"operator{symbol}" for symbol in ("+", "-", "*", "/", "==", "!=", "<", "<<", ">>")}
@@ -63,7 +63,7 @@ class CppLowering(CLowering):
             self._private_scopes.discard(self.builder.scope.unit)
 
     def on_compound_statement(self, node: Node | None) -> None:
-        """The grammar reads `TEST_CASE("title") { }` as a call and a block."""
+        """Lower a block, or a test: the grammar parses `TEST_CASE("title") { }` as a call and a block."""
         call = first_child(node.prev_named_sibling) if node and self.builder.scope.kind != "function" else None
         if (
             node is None
@@ -83,7 +83,7 @@ class CppLowering(CLowering):
 
     def on_field_initializer(self, node: Node) -> None:
         name, arguments = first_child(node), self.lower_each(last_child(node))
-        # The name is that of a base class, or of a field whose type is only known if this file has declared it.
+        # The name is either a base class or a field. A field's type is known only if this file declares it.
         if name is not None and self.simple_name(name)[:1].isupper():
             self.construct(self.lower_named_type(name), arguments, node)
         elif field_type := self._field_types.get((self.builder.enclosing_type(), self.text(name))):

@@ -1,4 +1,4 @@
-"""Lowers C#."""
+"""Lowering of C#."""
 
 import re
 from typing import ClassVar
@@ -19,7 +19,7 @@ _TYPE_KINDS = {"interface_declaration": "interface", "struct_declaration": "stru
 
 
 class CSharpLowering(TypedLowering):
-    """A property with code is one function for all its accessors; one without is a field."""
+    """Lowering for C#. A property with code becomes one function for all accessors, and any other becomes a field."""
 
     branches = frozenset(
         {"if_statement", "for_statement", "foreach_statement", "while_statement", "do_statement", "catch_clause"}
@@ -101,7 +101,7 @@ class CSharpLowering(TypedLowering):
         self.declare_alias(node, field_of(node, "name"), field_of(node, "parameters"), generics)
 
     def on_parameter_list(self, node: Node) -> int:
-        """The type of a delegate."""
+        """Lower the type of a delegate."""
         parameters = [self.lower_type_field(one) for one in find_children(node, "parameter")]
         return self.builder.function_type(parameters, self.lower_type(field_of(node.parent, "type")))
 
@@ -112,7 +112,7 @@ class CSharpLowering(TypedLowering):
         flags: list[ScopeFlag] = ["declaration"] if body is None and "partial" in modifiers else []
         if (first := first_child(parameters)) and "this" in self.read_modifiers(first):
             flags.append("extension")
-        with self.define_function(kind, node, field_of(node, "name"), body, flags, self._special_name(node)):
+        with self.define_function(kind, node, field_of(node, "name"), body, flags, self._get_special_name(node)):
             self._declare_generics(node)
             self._declare_parameters(parameters)
             self.declare_result(field_of(node, "returns") or field_of(node, "type"))
@@ -123,7 +123,7 @@ class CSharpLowering(TypedLowering):
                 self.builder.call_base_constructor(node)
             self.lower(body)
 
-    def _special_name(self, node: Node) -> str:
+    def _get_special_name(self, node: Node) -> str:
         match node.type:
             case "operator_declaration":
                 return "operator" + self.field_text(node, "operator")
@@ -141,7 +141,7 @@ class CSharpLowering(TypedLowering):
             self._declare_initialized(node, name, self.lower_type_field(node), value)
             return
         flags: list[ScopeFlag] = ["property", "setter"] if name else []
-        with self.define_function("property", node, name, accessors or value, flags, self._special_name(node)):
+        with self.define_function("property", node, name, accessors or value, flags, self._get_special_name(node)):
             self._declare_parameters(field_of(node, "parameters"))
             self.declare_result(field_of(node, "type"))
             if bodies:
@@ -196,7 +196,7 @@ class CSharpLowering(TypedLowering):
         self.declare(node, name, declared, self._lower_expecting(value, declared), kind)
 
     def _lower_expecting(self, node: Node | None, expected: int) -> int:
-        """Lower a value that may be `new()`, which takes its type from where it goes."""
+        """Lower a value that may be a target-typed `new()`, which takes the type `expected`."""
         if node is None or node.type != "implicit_object_creation_expression":
             return self.lower(node)
         return self._create(node, self.builder.class_of(expected))

@@ -1,4 +1,4 @@
-"""Lowers Java."""
+"""Lowering of Java."""
 
 from typing import ClassVar
 
@@ -18,7 +18,7 @@ _TYPE_KINDS = {
 
 
 class JavaLowering(TypedLowering):
-    """A file's top level is part of its package, wherever the file lies."""
+    """Lowering for Java. A file's top-level names belong to its package, regardless of its folder."""
 
     branches = frozenset(
         {"if_statement", "for_statement", "enhanced_for_statement", "while_statement", "do_statement"}
@@ -224,5 +224,4 @@ class JavaLowering(TypedLowering):
 
 
 def name_accessor(verb: str, name: str) -> str:
-    """The name of the getter or setter of a property."""
     return verb + name[:1].upper() + name[1:]

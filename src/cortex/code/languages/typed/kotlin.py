@@ -1,4 +1,4 @@
-"""Lowers Kotlin's expressions, types and declarations."""
+"""Lowering of Kotlin's expressions, types and declarations."""
 
 from typing import ClassVar
 
@@ -15,14 +15,14 @@ from cortex.code.units import Unit
 
 TYPES = ("user_type", "nullable_type", "function_type", "parenthesized_type", "non_nullable_type")
 _LITERALS = {"true": "bool", "false": "bool", "null": "null"}
-# The library's scope functions, which hand their subject to a lambda as `this` or as its parameter.
+# Kotlin's scope functions, which pass their subject to a lambda as `this` or as its parameter.
 _SUBJECT_AS_THIS = frozenset({"apply", "run", "with", "lazy"})
 _SCOPE_FUNCTIONS = _SUBJECT_AS_THIS | {"let", "also", "use", "takeIf", "takeUnless"}
 _RETURNS_SUBJECT = frozenset({"apply", "also", "takeIf", "takeUnless"})
 
 
 class KotlinLowering(TypedLowering):
-    """An extension takes its receiver as the parameter `this`."""
+    """Lowering for Kotlin. An extension takes its receiver as the parameter `this`."""
 
     branches = frozenset({"if_expression", "for_statement", "while_statement", "do_while_statement", "catch_block"})
     operators: ClassVar = {"+": "plus", "-": "minus", "*": "times", "/": "div", "%": "rem"}
@@ -53,7 +53,7 @@ class KotlinLowering(TypedLowering):
         return OPAQUE
 
     def on_navigation_expression(self, node: Node) -> int:
-        """Kotlin reads a getter of Java like a property."""
+        """Lower `a.b`, which may also call the Java getter `getB`."""
         owner, name = self.lower(first_child(node)), last_child(node) or node
         member = self.lower_path(name, owner)
         if find_child(node, "::"):
@@ -92,7 +92,7 @@ class KotlinLowering(TypedLowering):
         )
 
     def lower_arguments(self, node: Node) -> list[tuple[str, int]]:
-        """The arguments in a node's parentheses, each with its name if it has one."""
+        """Lower the arguments in a node's parentheses to (name, value) pairs. Positional ones have no name."""
         return [
             (self.text(first_child(argument)) if find_child(argument, "=") else "", self.lower(last_child(argument)))
             for argument in code_children(find_child(node, "value_arguments"))
@@ -133,7 +133,7 @@ class KotlinLowering(TypedLowering):
         return function
 
     def declare_pattern(self, node: Node | None, value: int) -> None:
-        """Declare a local variable, or several that take a value apart."""
+        """Declare a local variable, or the variables of a destructuring declaration."""
         if node is not None and node.type == "variable_declaration":
             self.declare_local(find_child(node, "identifier"), self.lower(find_child(node, *TYPES)) or value)
             return
@@ -193,7 +193,7 @@ class KotlinLowering(TypedLowering):
         return self.builder.join(values)
 
     def _narrow(self, subject: Node | None, tested: int) -> None:
-        """A smart cast, for the rest of the open block."""
+        """Apply a smart cast for the rest of the open block."""
         if subject is not None and subject.type == "identifier":
             self.declare_local(subject, tested)
 
@@ -421,7 +421,7 @@ class KotlinLowering(TypedLowering):
             )
 
     def _declare_parameters(self, node: Node) -> None:
-        """The modifiers and the default of a parameter are its siblings."""
+        """Declare a function's parameters. The grammar makes modifiers and defaults siblings of each parameter."""
         parts = code_children(find_child(node, "function_value_parameters"))
         for before, part, after in zip([None, *parts], parts, [*parts[1:], None], strict=False):
             if part.type == "parameter":
@@ -445,6 +445,6 @@ def _list_base_clauses(node: Node) -> list[Node]:
 
 
 def _find_stray_annotations(node: Node) -> Node | None:
-    """Outside of classes the grammar may read `@Name("text")` before a declaration as an expression."""
+    """Find annotations such as `@Name("text")` that the grammar parsed as an expression before a declaration."""
     previous = node.prev_sibling
     return previous if previous and previous.type == "annotated_expression" else None

@@ -1,4 +1,4 @@
-"""The containers and functions of the standard libraries through which types are followed."""
+"""Standard library containers and functions that the resolver tracks types through."""
 
 from collections.abc import Mapping
 from typing import NamedTuple
@@ -7,7 +7,7 @@ from cortex.code.languages.rules import LibraryResult, LibraryShape
 
 
 class StandardLibrary(NamedTuple):
-    """The tables of `LanguageRules`, each meaning with its names in one string."""
+    """The library tables of `LanguageRules`, with the names for each entry in one space-separated string."""
 
     types: Mapping[LibraryShape, str]
     results: Mapping[LibraryResult, str]

@@ -1,4 +1,4 @@
-"""What the lowerings of the statically typed languages share."""
+"""Lowering code shared by the statically typed languages."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
@@ -16,7 +16,7 @@ from cortex.code.languages.typed.nodes import field_of, first_child
 from cortex.code.units import Unit
 
 CONSTRUCTOR = "<init>"
-# Each read of a variable looks at its assignments, so further ones are not followed.
+# Every read of a variable checks its assignments, so only this many assignments are tracked.
 ASSIGNMENTS_MAX = 40
 _COMPARISONS = frozenset({"==", "!=", "<", ">", "<=", ">=", "===", "!==", "&&", "||"})
 _FALLBACKS = frozenset({"??", "?:"})
@@ -34,7 +34,7 @@ def lower_literal(type_name: str) -> Callable[[Lowering, Node], int]:
 
 
 def extend_unit(unit: Unit, first: Node) -> None:
-    """Let a unit begin at an attribute or template header that the grammar puts outside of its node."""
+    """Extend a symbol to start at an attribute or template header that the grammar puts outside its node."""
     unit.line, unit.start_byte = first.start_point[0] + 1, first.start_byte
 
 
@@ -45,11 +45,11 @@ class TypedLowering(ExpressionLowering):
     qualified_names: ClassVar[dict[str, tuple[str, str]]] = {}
     # Node types of a name with type arguments. The name is the first child, the list of arguments the last.
     generic_names: ClassVar[frozenset[str]] = frozenset()
-    # The methods behind binary operators.
+    # The method that each binary operator calls.
     operators: ClassVar[dict[str, str]] = {}
-    # Modifiers that make a unit part of the public interface.
+    # Modifiers that make a symbol part of the public interface.
     exporting_modifiers: ClassVar[frozenset[str]] = frozenset({"public", "protected"})
-    # Node types that may stand between a declaration and its comment.
+    # Node types that may appear between a declaration and its comment.
     comment_gaps: ClassVar[frozenset[str]] = frozenset()
 
     def __init__(self, source: bytes) -> None:
@@ -59,22 +59,22 @@ class TypedLowering(ExpressionLowering):
         self._variable_types: dict[tuple[int, str], int] = {}
 
     def read_modifiers(self, node: Node) -> list[str]:
-        """The keywords before a declaration."""
+        """Return the modifier keywords of a declaration."""
         return []
 
     def find_annotations(self, node: Node) -> list[Node]:
-        """The annotations or attributes of a declaration."""
+        """Return the annotations or attributes of a declaration."""
         return []
 
     def is_exported(self, node: Node, unit: Unit) -> bool:
-        """Whether code outside the project may use a declaration."""
+        """Check whether code outside the project may use a declaration."""
         parent, modifiers = self.builder.units[unit.parent or 0], self.read_modifiers(node)
         if parent.kind in ("interface", "trait"):
             return parent.exported and "private" not in modifiers
         return not self.exporting_modifiers.isdisjoint(modifiers)
 
     def describe(self, unit: Unit, node: Node) -> None:
-        """Give a unit the comment, annotations and visibility of its declaration."""
+        """Set a symbol's docstring, decorators and `exported` from its declaration."""
         annotations = self.find_annotations(node)
         unit.docstring = read_doc_comment(self.source, node, self.comment_gaps)
         unit.decorators = tuple(" ".join(self.text(annotation).lstrip("@").split()) for annotation in annotations)
@@ -85,12 +85,11 @@ class TypedLowering(ExpressionLowering):
             self.lower(annotation)
 
     def visibility_of(self, node: Node) -> Visibility:
-        """Where the name of a declaration in the open scope can be used."""
         return "scope"
 
     @property
     def function_kind(self) -> str:
-        """The kind of unit that a function in the open scope is."""
+        """The symbol kind for a function in the open scope."""
         return "method" if self.builder.scope.kind in ("class", "extension") else "function"
 
     @contextmanager
@@ -138,7 +137,7 @@ class TypedLowering(ExpressionLowering):
         return self.builder.instance(definition)
 
     def declare(self, node: Node, name_node: Node | None, declared: int, value: int = OPAQUE, kind: str = "") -> None:
-        """Declare a variable. Outside of functions and blocks it is a unit."""
+        """Declare a variable. Outside functions and blocks, it also becomes a symbol."""
         builder, name = self.builder, self.text(name_node)
         if not name:
             return
@@ -165,7 +164,7 @@ class TypedLowering(ExpressionLowering):
         self._alias_parameters = []
 
     def declare_enum_constant(self, node: Node, name_node: Node | None, body: Node | None) -> None:
-        """Declare a constant of the open enum, which with a body has a class of its own."""
+        """Declare a constant of the open enum. A constant with a body gets its own class."""
         value = self.builder.own_instance()
         if body is not None:
             value = self.define_anonymous_class(
@@ -182,7 +181,7 @@ class TypedLowering(ExpressionLowering):
         declared: int | None = None,
         type_text: str = "",
     ) -> int:
-        """Declare the next parameter. `declared` and `type_text` replace what `type_node` says."""
+        """Declare the next parameter. `declared` and `type_text` override `type_node`."""
         name = self.text(name_node)
         declared = self.lower_type(type_node) if declared is None else declared
         self._variable_types[self.builder.scope_index, name] = declared
@@ -196,7 +195,7 @@ class TypedLowering(ExpressionLowering):
         )
 
     def declare_result(self, type_node: Node | None) -> None:
-        """Declare the result of the open function, if the source does."""
+        """Declare the open function's return type, if the source has one."""
         if type_node is not None:
             self.builder.declare_result(self.lower_type(type_node), self.text(type_node))
 
@@ -213,7 +212,7 @@ class TypedLowering(ExpressionLowering):
             index = builder.scopes[index].parent
         owner = builder.enclosing_type()
         if owner is not None and index in (None, owner):
-            # A name that is not declared so far may be a field of a base, of another file or of a later line.
+            # An undeclared name may be a field that is inherited, or declared in another file or on a later line.
             builder.store(builder.receiver(), name, value, name_node)
             if index is not None:
                 return
@@ -230,7 +229,7 @@ class TypedLowering(ExpressionLowering):
                 bindings[-1].visibility = bindings[0].visibility
 
     def split_member(self, node: Node) -> tuple[Node | None, Node | None]:
-        """The owner and the name of `owner.name`; no name for any other node."""
+        """Split `owner.name` into its owner and name. For any other node, the name is None."""
         return None, None
 
     def on_assignment_expression(self, node: Node) -> int:
@@ -245,16 +244,16 @@ class TypedLowering(ExpressionLowering):
         return value
 
     def store_member(self, owner: int, name: Node, value: int) -> None:
-        """`owner.name = value`."""
+        """Lower `owner.name = value`."""
         self.builder.store(owner, self.text(name), value, name)
 
     def lower_member(self, node: Node) -> int:
-        """A handler for `owner.name`."""
+        """Lower `owner.name`."""
         owner, name = self.split_member(node)
         return self.lower_path(name, self.lower(owner))
 
     def lower_path(self, node: Node | None, owner: int | None = None) -> int:
-        """What a name refers to, within `owner` if there is one. It may be dotted and have type arguments."""
+        """Lower a name, as a member of `owner` if there is one. The name may be dotted and have type arguments."""
         if node is None:
             return OPAQUE
         if node.type in self.generic_names:
@@ -271,31 +270,30 @@ class TypedLowering(ExpressionLowering):
         return self.builder.name(name, node)
 
     def find_last_part(self, node: Node | None) -> Node | None:
-        """The end of a dotted name or member access, with its type arguments."""
+        """Find the last part of a dotted name or member access, including its type arguments."""
         while node is not None and (fields := self.qualified_names.get(node.type)):
             node = field_of(node, fields[1])
         return node and (self.split_member(node)[1] or node)
 
     def simple_name(self, node: Node | None) -> str:
-        """A name without its qualifier and type arguments."""
+        """Return a name without its qualifier and type arguments."""
         node = self.find_last_part(node)
         if node is not None and node.type in self.generic_names:
             return self.simple_name(first_child(node))
         return self.text(node)
 
     def lower_type_arguments(self, node: Node | None) -> list[int]:
-        """The type arguments at the end of a name."""
+        """Lower the type arguments at the end of a name."""
         node = self.find_last_part(node)
         if node is None or node.type not in self.generic_names:
             return []
         return [self.lower_type(child) for child in code_children(node.children[-1]) if child.type != "lifetime"]
 
     def lower_named_type(self, node: Node) -> int:
-        """A handler for the name of a type."""
         return self.builder.instance(self.builder.mark_type(self.lower_path(node)), self.lower_type_arguments(node))
 
     def lower_type(self, node: Node | None) -> int:
-        """An instance of a type. Unlike `lower`, it takes any name for that of a type."""
+        """Lower a node to an instance of a type. Unlike `lower`, it treats every name as a type name."""
         if node is not None and (
             node.type == "identifier" or node.type in self.qualified_names or node.type in self.generic_names
         ):
@@ -303,33 +301,30 @@ class TypedLowering(ExpressionLowering):
         return self.lower(node)
 
     def lower_type_field(self, node: Node) -> int:
-        """The type in the field `type`: a handler for pointers, references and nullable types."""
+        """Lower the node's `type` field. This handles pointers, references and nullable types."""
         return self.lower_type(field_of(node, "type"))
 
     def lower_builtin_type(self, node: Node) -> int:
-        """A handler for `int` and its like."""
+        """Lower a built-in type such as `int`."""
         return OPAQUE if self.text(node) == "object" else self.builder.constant(self.text(node))
 
     def lower_cast(self, node: Node) -> int:
-        """A handler for casts."""
         return self.builder.declared(self.lower_type_field(node), self.lower_field(node, "value"))
 
     def lower_value_block(self, node: Node) -> int:
-        """A handler for a block whose value is that of its last statement."""
+        """Lower a block whose value is that of its last statement."""
         with self.builder.block():
             return self.lower_last(node)
 
     def lower_body(self, body: Node | None) -> None:
-        """Lower the body of the open function, and return its value if it is an expression."""
+        """Lower the open function's body. If the body is an expression, it is the return value."""
         if value := self.lower(body):
             self.builder.add_return(value)
 
     def lower_this(self, node: Node) -> int:
-        """A handler for `this`."""
         return self.builder.receiver()
 
     def lower_super(self, node: Node) -> int:
-        """A handler for `super`."""
         return self.builder.receiver("super")
 
     def on_type_identifier(self, node: Node) -> int:
@@ -339,7 +334,7 @@ class TypedLowering(ExpressionLowering):
         return self.lower_name(node)
 
     def call_binary_operator(self, name: str, left: int, right: int, node: Node) -> None:
-        """Call the function behind an operator, if the project has one for these operands."""
+        """Call the function that overloads an operator, if the tree has one for these operands."""
         self.builder.call_operator(left, name, [right], node)
 
     def on_binary_expression(self, node: Node) -> int:

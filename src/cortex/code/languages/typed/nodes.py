@@ -1,4 +1,4 @@
-"""Finds the parts of a syntax node that its grammar gives no field name."""
+"""Helpers for finding the children of a syntax node, including those without a field name."""
 
 from tree_sitter import Node
 
@@ -6,7 +6,7 @@ from cortex.code.form.lowering import code_children
 
 
 def find_child(node: Node | None, *types: str) -> Node | None:
-    """The first child of one of these types, which may be a keyword or punctuation."""
+    """Find the first child of one of these types, which may be a keyword or punctuation."""
     if node is not None:
         for child in node.children:
             if child.type in types:
@@ -15,17 +15,17 @@ def find_child(node: Node | None, *types: str) -> Node | None:
 
 
 def first_child(node: Node | None) -> Node | None:
-    """The first named child that is not a comment."""
+    """Return the first named child that is not a comment."""
     return next(iter(code_children(node)), None)
 
 
 def last_child(node: Node | None) -> Node | None:
-    """The last named child that is not a comment."""
+    """Return the last named child that is not a comment."""
     return next(reversed(code_children(node)), None)
 
 
 def child_after(node: Node | None, token: str) -> Node | None:
-    """The first named child after a token, such as the value after `=`."""
+    """Find the first named child after a token, such as the value after `=`."""
     mark = find_child(node, token)
     if mark is None:
         return None
@@ -33,5 +33,5 @@ def child_after(node: Node | None, token: str) -> Node | None:
 
 
 def field_of(node: Node | None, name: str) -> Node | None:
-    """The child in a field of a node that may itself be missing."""
+    """Return the child in a field, or None if the node or the field is missing."""
     return None if node is None else node.child_by_field_name(name)

@@ -1,6 +1,6 @@
-"""Parses again what a grammar cannot read as it stands: macros, conditional compilation and gaps in the grammar.
+"""Source rewrites for code that a grammar cannot parse: macros, conditional compilation and grammar gaps.
 
-Every rewrite keeps all offsets and line ends, so the tree still describes the original source.
+Every rewrite preserves offsets and line breaks, so the syntax tree still matches the original source.
 """
 
 import re
@@ -57,7 +57,7 @@ _SOFT_KEYWORD = re.compile(
     rb"\b(?:inline|open|data|value|inner|sealed|final|actual|expect|operator|annotation|suspend)(?= =|\.)"
 )
 _NOT_CODE = re.compile(rb"""%s|//.*|/\*(?s:.*?)(?:\*/|\Z)|"(?:\\.|[^"\n])*"?|'\\?.'""" % _DIRECTIVE, re.MULTILINE)
-# From the brace that opens a function to the one in the first column, if there is one. Labels need no indentation.
+# A function body, from its opening brace to a closing brace in the first column, if any. Labels may be unindented.
 _INDENTED_BODY = re.compile(
     rb"(?:(?<=\) )|(?<=const )|(?<=[\n)]))\{\r?\n(?:(?:[ \t\r#/].*|\w+:\r?|)\n|(?!))*+(\}(?!;))?"
 )
@@ -67,7 +67,7 @@ _CLOSING_SPACE = re.compile(rb"(?<=[^\s{;,]) (?=\})")
 
 
 class FragmentParser:
-    """Parses the text of single nodes, such as the arguments of a macro, as statements."""
+    """A parser that reads the text of a single node, such as a macro's arguments, as statements."""
 
     def __init__(self, source: bytes, language: str) -> None:
         self._parser = Parser(load_grammar(language))
@@ -75,7 +75,7 @@ class FragmentParser:
         self._bytes_left = FRAGMENT_PASSES_MAX * len(source)
 
     def parse(self, node: Node) -> Node | None:
-        """The tree of `{ text; }`, in which the text keeps its place in the file. None past the limits."""
+        """Parse a node's text as `{ text; }`, keeping its file offsets. Return None if a limit is exceeded."""
         size, end = node.end_byte - node.start_byte, len(self._wrapped)
         if size > min(FRAGMENT_BYTES_MAX, self._bytes_left) or node.start_byte == 0 or node.end_byte > end - 2:
             return None
@@ -96,7 +96,7 @@ def parse_c(source: bytes, language: str) -> Tree:
 
 
 def _blank_unfinished_body(body: re.Match[bytes]) -> bytes:
-    """Leave one stray character, so that the function still has a syntax error."""
+    """Blank a body with unmatched brackets. One stray character remains, so that it still has a syntax error."""
     is_member = _MEMBER_HEADER.match(body.string, body.string.rfind(b"\n", 0, body.start()) + 1)
     if not body[1] or is_member or not has_unmatched_brackets(body[0]):
         return body[0]
@@ -104,7 +104,7 @@ def _blank_unfinished_body(body: re.Match[bytes]) -> bytes:
 
 
 def has_unmatched_brackets(source: bytes) -> bool:
-    """Whether C or C++ is really unfinished. Most of its syntax errors only come from macros."""
+    """Check whether C or C++ code is really incomplete. Most other syntax errors only come from macros."""
     code = _NOT_CODE.sub(b"", _flatten_conditionals(source))
     return not _is_balanced(code) or code.count(b"(") != code.count(b")")
 
@@ -115,17 +115,16 @@ def parse_csharp(source: bytes, language: str) -> Tree:
 
 
 def parse_kotlin(source: bytes, language: str) -> Tree:
-    """Parse Kotlin."""
-    return _parse_best(source, language, _mend_kotlin)
+    return _parse_best(source, language, _patch_kotlin)
 
 
-def _mend_kotlin(source: bytes) -> bytes:
-    """The grammar wants a semicolon or line end after the last member of a class, and takes no modifier for a name."""
+def _patch_kotlin(source: bytes) -> bytes:
+    """Work around the grammar, which needs `;` or a newline after a class's last member and rejects modifiers as names."""
     return _SOFT_KEYWORD.sub(lambda word: word[0].upper(), _CLOSING_SPACE.sub(b";", source))
 
 
 def _parse_best(source: bytes, language: str, rewrite: Callable[[bytes], bytes]) -> Tree:
-    """Use the rewritten source only if it has fewer syntax errors, since a rewrite guesses."""
+    """Parse the source, using the rewritten version only if it has fewer errors, because rewrites are heuristic."""
     tree = parse_source(source, language)
     if not tree.root_node.has_error or (rewritten := rewrite(source)) == source:
         return tree
@@ -155,9 +154,9 @@ class _Branch:
 
 
 def _flatten_conditionals(source: bytes) -> bytes:
-    """Blank `#if` lines, so that all branches are read as code.
+    """Blank `#if` lines, so that all branches are parsed as code.
 
-    Also blanked are `#if 0`, and an alternative whose braces do not balance: it repeats those of the first branch.
+    Also blank `#if 0` branches, and later branches with unbalanced braces, which would repeat the first one's braces.
     """
     text = bytearray(source)
     branches: list[_Branch] = []

@@ -1,4 +1,4 @@
-"""How names and calls behave in Java, Kotlin, C#, C and C++."""
+"""Name resolution rules for Java, Kotlin, C#, C and C++."""
 
 import posixpath
 from collections.abc import Collection, Sequence
@@ -32,10 +32,10 @@ _WIDENING = ("char", "int", "long", "float", "double")
 
 
 class TypedRules(LanguageRules):
-    """What the statically typed languages share. A subclass names its `library`, which fills the tables."""
+    """Rules shared by the statically typed languages. Each subclass sets `library`, which fills the library tables."""
 
     library: ClassVar[StandardLibrary]
-    # Methods that the language or its library calls wherever an instance goes.
+    # Methods that the language or its library may call implicitly on any instance.
     implicit_methods: ClassVar[frozenset[str]] = frozenset()
 
     constructors: ClassVar[tuple[str, ...]] = (CONSTRUCTOR,)
@@ -53,7 +53,7 @@ class TypedRules(LanguageRules):
         cls.library_callers = cls.element_callers.union(cls.library.other_callers.split())
 
     def global_name(self, name: str) -> str | None:
-        """A name that the tree defines somewhere may be reached in a way that is not followed, so it is unknown."""
+        """Treat a name as unknown if the tree defines it anywhere, because the resolver may have missed a path to it."""
         is_standard = name in self.library_types or name in _BUILTIN_TYPES
         return name if is_standard or not self.tree.files_mentioning(keys.DEFINITION + name) else None
 
@@ -77,7 +77,7 @@ class TypedRules(LanguageRules):
 
 
 class JvmRules(TypedRules):
-    """Java and Kotlin, which share their packages."""
+    """Rules for Java and Kotlin, which share packages."""
 
     family = "jvm"
     library = libraries.JVM
@@ -90,7 +90,7 @@ class JvmRules(TypedRules):
     )
 
     def find_global_module(self, path: str, name: str) -> str | None:
-        """Java sees the top level of `Tools.kt` as the class `ToolsKt`."""
+        """Find the Kotlin file for a class such as `ToolsKt`, which is Java's name for the top level of `Tools.kt`."""
         if not name.endswith("Kt"):
             return None
         file = name.removesuffix("Kt") + ".kt"
@@ -104,13 +104,13 @@ class JvmRules(TypedRules):
 
 
 class KotlinRules(JvmRules):
-    """Kotlin, which calls extension functions without a receiver too."""
+    """Rules for Kotlin, which can also call extension functions without a receiver."""
 
     implicit_extensions = True
 
 
 class CSharpRules(TypedRules):
-    """C#. All projects of a tree share their namespaces."""
+    """Rules for C#. All projects in a tree share their namespaces."""
 
     family = "dotnet"
     library = libraries.DOTNET
@@ -124,7 +124,7 @@ class CSharpRules(TypedRules):
 
 
 class CppRules(TypedRules):
-    """C++. The include paths of the build are not known, so a header is the nearest file whose path fits."""
+    """Rules for C++. The build's include paths are unknown, so the nearest header with a matching path is used."""
 
     family = "c"
     library = libraries.CPP
@@ -142,14 +142,16 @@ class CppRules(TypedRules):
     def find_module(self, path: str, specifier: str) -> str | None:
         may_be_system = specifier.startswith("<") and "/" not in specifier
         specifier = specifier.strip("<>")
-        beside = join_path(posixpath.dirname(path), specifier)
-        if self.tree.has_file(beside):
-            return beside
-        namesakes = self.tree.files_named(posixpath.basename(specifier)) if "." in specifier else ()
+        sibling = join_path(posixpath.dirname(path), specifier)
+        if self.tree.has_file(sibling):
+            return sibling
+        candidates = self.tree.files_named(posixpath.basename(specifier)) if "." in specifier else ()
         if may_be_system:
             # `<poll.h>` is not `adapters/poll.h`.
-            namesakes = [file for file in namesakes if posixpath.basename(posixpath.dirname(file)) in _INCLUDE_FOLDERS]
-        return find_nearest(path, [file for file in namesakes if f"/{file}".endswith(f"/{specifier}")])
+            candidates = [
+                file for file in candidates if posixpath.basename(posixpath.dirname(file)) in _INCLUDE_FOLDERS
+            ]
+        return find_nearest(path, [file for file in candidates if f"/{file}".endswith(f"/{specifier}")])
 
     def find_included_files(self, path: str) -> Collection[str]:
         if self._closure[0] != path:
@@ -172,11 +174,11 @@ class CppRules(TypedRules):
 
 
 class CRules(CppRules):
-    """C, in which a call never means a struct."""
+    """Rules for C, which has no constructors."""
 
     constructors = ()
 
 
 def find_nearest(path: str, files: Sequence[str]) -> str | None:
-    """The file that shares the most folders with `path`."""
+    """Find the file that shares the most folders with `path`."""
     return min(files, key=lambda file: (-count_shared_folders(path, file), len(file), file), default=None)

@@ -1,4 +1,4 @@
-"""Lowers Rust's expressions, patterns, types, items and paths."""
+"""Lowering of Rust's expressions, patterns, types, items and paths."""
 
 import re
 from typing import ClassVar
@@ -15,7 +15,7 @@ from cortex.code.languages.typed.reparsing import FragmentParser
 from cortex.code.units import Unit
 
 _WRAPPING_VARIANTS = {"Some": "Option", "Ok": "Result"}
-# Their arguments look like code, but do not run where they stand.
+# The arguments of these macros look like code but are not executed in place.
 _QUOTING_MACROS = frozenset({"quote", "quote_spanned", "parse_quote", "stringify", "cfg"})
 _TYPE_KINDS = {"enum_item": "enum", "trait_item": "trait"}
 _PATH_ROOTS = frozenset({"crate", "$crate", "self", "super"})
@@ -25,7 +25,7 @@ _FUNCTION_IN_STRING = re.compile(r'\b(?:default|\w*with|\w+_if) *= *"(\w+)"')
 
 
 class RustLowering(TypedLowering):
-    """Paths become imports as far as they name modules. A macro is bound with its exclamation mark."""
+    """Lowering for Rust. The module part of a path becomes an import, and a macro's name includes its `!`."""
 
     branches = frozenset({"if_expression", "for_expression", "while_expression", "loop_expression"})
     qualified_names: ClassVar = {"scoped_identifier": ("path", "name"), "scoped_type_identifier": ("path", "name")}
@@ -75,7 +75,7 @@ class RustLowering(TypedLowering):
         return value if name == "vec" else OPAQUE
 
     def lower_tokens(self, tokens: Node | None) -> int:
-        """Read the tokens of a macro as code: with their brackets, most are a tuple, an array or a block."""
+        """Lower a macro's tokens as code. With their brackets, most parse as a tuple, an array or a block."""
         fragment = (
             self._fragments.parse(tokens)
             if tokens and find_child(tokens, "identifier", "token_tree", "token_repetition")
@@ -99,7 +99,7 @@ class RustLowering(TypedLowering):
         return function
 
     def declare_pattern_parameter(self, node: Node) -> None:
-        """Declare a parameter, and the variables into which it is taken apart."""
+        """Declare a parameter, and the variables that it is destructured into."""
         is_typed = node.type == "parameter"
         pattern = field_of(node, "pattern") if is_typed else node
         value = self.declare_parameter(pattern, field_of(node, "type") if is_typed else None)
@@ -143,7 +143,7 @@ class RustLowering(TypedLowering):
                 self.lower(node)
 
     def _declare_fields(self, pattern: Node, value: int) -> None:
-        """An enum binds the fields of its variants under names such as `Circle.radius`."""
+        """Declare the variables of a struct pattern. Enum variant fields are bound under names like `Circle.radius`."""
         path, parts = field_of(pattern, "type"), _list_patterns(pattern)[1:]
         if self.text(path) in _WRAPPING_VARIANTS and parts:
             self._declare_pattern(parts[0], self.builder.element(value))
@@ -290,8 +290,8 @@ class RustLowering(TypedLowering):
         return self.builder.scopes[self.builder.enclosing_type() or 0].extends or self.builder.receiver()
 
     def _lower_segments(self, segments: list[str], node: Node) -> int:
-        """What a path names that starts at a module, a crate or a type."""
-        head, modules = segments[0], self._enclosing_modules()
+        """Lower a path that starts at a module, a crate or a type."""
+        head, modules = segments[0], self._list_enclosing_modules()
         if head in ("self", "super") and modules:
             levels = min(segments.count("super"), len(modules))
             segments = ["self", *segments[levels or 1 :]]
@@ -313,8 +313,8 @@ class RustLowering(TypedLowering):
             return self.builder.import_module("::".join(segments), node)
         return self.builder.import_module("::".join(segments[:-1]), node, segments[-1])
 
-    def _enclosing_modules(self) -> list[FormScope]:
-        """The open inline modules, innermost first."""
+    def _list_enclosing_modules(self) -> list[FormScope]:
+        """List the open inline modules, innermost first."""
         modules, scope = [], self.builder.scope
         while scope.parent is not None:
             if scope.kind == "namespace":
@@ -350,7 +350,7 @@ class RustLowering(TypedLowering):
     def on_mod_item(self, node: Node) -> None:
         name, body = self.field_text(node, "name"), field_of(node, "body")
         if body is None:
-            specifier = "::".join(["self", *(scope.name for scope in reversed(self._enclosing_modules())), name])
+            specifier = "::".join(["self", *(scope.name for scope in reversed(self._list_enclosing_modules())), name])
             for attribute in self.find_annotations(node):
                 if self.text(first_child(attribute)) == "path":
                     specifier = self.field_text(attribute, "value").strip('"')
@@ -412,7 +412,7 @@ class RustLowering(TypedLowering):
         parameters = find_children(field_of(node, "parameters"), "parameter", "self_parameter")
         receiver = find_child(parameters[0], "self") if parameters else None
         implements_trait = owner.kind == "extension" and bool(owner.bases)
-        # A trait can be implemented for an outside type, where only the name of a method leads to it.
+        # A trait can be implemented for an external type, so its methods must be findable by name alone.
         flags: list[ScopeFlag] = ["static"] if receiver is None else ["extension"] if implements_trait else []
         if implements_trait:
             flags.append("override")
@@ -451,6 +451,6 @@ class RustLowering(TypedLowering):
 
 
 def _list_patterns(node: Node | None) -> list[Node]:
-    """The named children and each `_`, which is not named but takes a position."""
+    """List the named children and each `_`, which is not a named node but occupies a position."""
     children = node.children if node else []
     return [child for child in children if (child.is_named and not child.is_extra) or child.type == "_"]

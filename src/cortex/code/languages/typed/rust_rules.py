@@ -1,4 +1,4 @@
-"""Finds the crates and modules of Rust. A module is the path of its file."""
+"""Lookup of Rust's crates and modules. A module id is the path of its file."""
 
 import posixpath
 import re
@@ -33,7 +33,7 @@ class _Manifest(msgspec.Struct):
 
 
 class RustRules(TypedRules):
-    """Modules are found by Cargo's layout of files, and crates by the manifests of the tree."""
+    """Rust's resolution rules. Modules are found by Cargo's file layout, and crates by the tree's manifests."""
 
     family = "rust"
     library = libraries.RUST
@@ -56,26 +56,26 @@ class RustRules(TypedRules):
         if specifier.endswith(".rs"):
             return self._find_file(join_path(posixpath.dirname(path), specifier))
         head, *rest = specifier.split("::")
-        module = self._step(path, head) or self.find_global_module(path, head)
+        module = self._follow_segment(path, head) or self.find_global_module(path, head)
         for segment in rest:
-            module = module and self._step(module, segment)
-        # A module that is declared inside an inline one has a folder, but no file, above it.
+            module = module and self._follow_segment(module, segment)
+        # A module declared inside an inline module has a parent folder but no parent file.
         return module or (self.find_submodule(path, "/".join(rest)) if head == "self" else None)
 
-    def _step(self, module: str, segment: str) -> str | None:
+    def _follow_segment(self, module: str, segment: str) -> str | None:
         match segment:
             case "self":
                 return module
             case "crate":
                 return self._find_root(module)
             case "super":
-                folder = posixpath.dirname(self._folder_of(module))
+                folder = posixpath.dirname(self._get_children_folder(module))
                 return self._find_file(f"{folder}.rs", f"{folder}/mod.rs") or self._find_root(module)
         child = self.find_submodule(module, segment)
         return None if child == module else child
 
     def find_submodule(self, module: str, name: str) -> str | None:
-        stem = posixpath.join(self._folder_of(module), name.removeprefix("r#"))
+        stem = posixpath.join(self._get_children_folder(module), name.removeprefix("r#"))
         return self._find_file(f"{stem}.rs", f"{stem}/mod.rs")
 
     def find_global_module(self, path: str, name: str) -> str | None:
@@ -86,7 +86,7 @@ class RustRules(TypedRules):
         return find_nearest(path, self._libraries.get(name, []))
 
     def find_defining_files(self, path: str, name: str) -> Sequence[str]:
-        """A macro needs no import. Its file binds `name!` as an alias of the definition `name`."""
+        """Find a macro's file, since macros need no import. That file binds `name!` as an alias of `name`."""
         if not name.endswith("!"):
             return []
         defining = set(self.tree.files_mentioning(keys.DEFINITION + name[:-1]))
@@ -100,8 +100,7 @@ class RustRules(TypedRules):
     def _find_file(self, *candidates: str) -> str | None:
         return next(filter(self.tree.has_file, candidates), None)
 
-    def _folder_of(self, module: str) -> str:
-        """Where the files of a module's children lie."""
+    def _get_children_folder(self, module: str) -> str:
         folder, name = posixpath.split(module)
         return folder if name == "mod.rs" or self._is_root(module) else module.removesuffix(".rs")
 
@@ -115,7 +114,7 @@ class RustRules(TypedRules):
         return self._roots[path]
 
     def _search_root(self, path: str) -> str:
-        """Of a library and a program in one folder, take the one that declares the file's top module."""
+        """Find a file's crate root. If a folder has several, use the one that declares the file's top module."""
         for folder in list_ancestors(path):
             if roots := sorted(
                 file for file in self.tree.files_in(folder) if file.endswith(".rs") and self._is_root(file)
@@ -160,5 +159,5 @@ def _read_manifest(text: bytes) -> _Manifest:
     try:
         return msgspec.convert(tomllib.loads(text.decode(errors="replace")), _Manifest)
     except (ValueError, RecursionError, msgspec.ValidationError):
-        # A manifest that is being edited: its crate goes by the name of its folder until it can be read again.
+        # The manifest may be mid-edit. Until it parses again, the crate is named after its folder.
         return _Manifest()
