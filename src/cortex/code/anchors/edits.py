@@ -79,7 +79,7 @@ class _Edit:
 
     @cached_property
     def _removed_hashes(self) -> dict[str, str]:
-        """The hash of each removed symbol, by address. Files with syntax errors are skipped: an error can hide symbols."""
+        """The hash of each removed symbol, by address. Files are skipped if a syntax error may hide symbols."""
         removed: dict[str, str] = {}
         for path in self._old_blobs:
             present = {unit.qualified_name for unit in self._reader.list_units(path)}

@@ -133,7 +133,7 @@ class Inquiry:
         return UnitId(source.path, ordinal)
 
     def list_members(self, root: UnitId) -> list[UnitId]:
-        """List a symbol and all symbols inside it. For a type, include methods defined outside it, as in Go and Rust."""
+        """List a symbol and all its members. For a type, include methods defined outside it, as in Go and Rust."""
         units, inside = self.list_units(root.path), {root.ordinal}
         prefix = f"{units[root.ordinal].qualified_name}." if units[root.ordinal].kind in TYPE_KINDS else None
         for ordinal, unit in enumerate(units):

@@ -194,7 +194,7 @@ class DrawCodeGraph(CodeQuestion[results.CodeGraph], frozen=True, kw_only=True):
 
     def check(self) -> None:
         if self.calls and self.imports:
-            raise Invalid("both calls and imports are asked for", "choose one")
+            raise Invalid("calls and imports cannot be used together", "choose one")
 
 
 class DrawCodeMap(CodeQuestion[results.CodeMap], frozen=True, kw_only=True):

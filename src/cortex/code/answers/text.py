@@ -76,7 +76,7 @@ def format_graph(graph: CodeGraph) -> list[str]:
         return [msgspec.json.encode(select_graph_json(graph)).decode()]
     calls = [f"{caller} -> {callee}" for caller, callees in (graph.calls or {}).items() for callee in callees]
     links = [
-        f"{link.source} -> {link.target}{_format_remark(_CERTAINTY_WORDS.get(link.certainty))}" for link in graph.links
+        f"{link.source} -> {link.target}{_parenthesize(_CERTAINTY_WORDS.get(link.certainty))}" for link in graph.links
     ]
     return [escape_line(line) for line in calls or links]
 
@@ -110,7 +110,7 @@ def format_name(unit: results.UnitLocation) -> str:
     return label(name.replace('"', "'"), 120) if name else "(top level)"
 
 
-def _format_remark(*words: str | None) -> str:
+def _parenthesize(*words: str | None) -> str:
     return f" ({', '.join(filter(None, words))})" if any(words) else ""
 
 
@@ -154,7 +154,8 @@ def _format_span(unit: results.UnitLocation) -> str:
 
 def _format_definition(unit: UnitDetails) -> Iterator[str]:
     name = f" {unit.kind} {format_name(unit)}" if unit.qualified_name else ""
-    yield f"{unit.path}:{_format_span(unit)}{name}{_format_remark(f'complexity {unit.complexity}' * (unit.complexity > 1))}"
+    complexity = f" (complexity {unit.complexity})" if unit.complexity > 1 else ""
+    yield f"{unit.path}:{_format_span(unit)}{name}{complexity}"
     if unit.source is not None:
         numbered = enumerate(unit.source.split("\n"), unit.source_line or unit.line)
         yield from (f"{number}| {line}" if line else f"{number}|" for number, line in numbered)
@@ -170,7 +171,7 @@ def _format_related(unit: RelatedUnit, *, defined: bool = False, via: bool = Fal
     """Format one line with the location of the use, or with `defined`, of the symbol's definition."""
     lines = [unit.line] if defined or not unit.at_lines else unit.at_lines
     place = ",".join(map(str, lines[:_NAMES_MAX])) + ",…" * (len(lines) > _NAMES_MAX)
-    remark = _format_remark(_CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))
+    remark = _parenthesize(_CERTAINTY_WORDS.get(unit.certainty), _RELATION_WORDS.get(unit.relation, unit.relation))
     through = f" -> {label(unit.via.partition(':')[2] or unit.via, 120)}" if via and unit.via else ""
     return f"  {unit.path}:{place} {format_name(unit)}{through}{remark}" + (f" | {unit.code}" if unit.code else "")
 
@@ -262,7 +263,7 @@ def _format_dependencies(report: results.DependencyReport) -> Iterator[str]:
             ends = [f"{link.path}:{link.line}"] * (link.path != report.path) + [link.target] * (
                 link.target != report.path
             )
-            yield f"  {' -> '.join(ends)}{_format_remark(f'depth {link.depth}' * (link.depth > 1))}"
+            yield f"  {' -> '.join(ends)}{_parenthesize(f'depth {link.depth}' * (link.depth > 1))}"
     yield from _format_outside(report.outside)
 
 
@@ -272,7 +273,7 @@ def _format_cycles(report: results.CycleReport) -> Iterator[str]:
     else:
         yield _format_empty_result(report, f"cycles of {report.relation}")
     for cycle in report.cycles:
-        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{_format_remark('not at load time' * cycle.deferred)}"
+        yield f"  {' -> '.join([*cycle.loop, *cycle.loop[:1]])}{_parenthesize('not at load time' * cycle.deferred)}"
         if others := sorted({*cycle.members} - {*cycle.loop}):
             yield f"    also involves {join_some(others)}"
 
@@ -293,9 +294,10 @@ def _format_paths(report: results.PathReport) -> Iterator[str]:
         yield _format_empty_result(report, f"paths of at most {counted(report.depth, 'call')}")
     for path in report.paths:
         names = " -> ".join(format_name(unit) for unit in (path.start, *path.steps))
-        yield names + _format_remark(_CERTAINTY_WORDS.get(path.certainty))
+        yield names + _parenthesize(_CERTAINTY_WORDS.get(path.certainty))
         for caller, step in zip((path.start, *path.steps), path.steps, strict=False):
-            yield f"  {caller.path}:{step.at_lines[0]}{_format_remark(_CERTAINTY_WORDS.get(step.certainty))} | {step.code}"
+            remark = _parenthesize(_CERTAINTY_WORDS.get(step.certainty))
+            yield f"  {caller.path}:{step.at_lines[0]}{remark} | {step.code}"
 
 
 _FORMATTERS: dict[type[CodeAnswer], Callable[[Any], Iterator[str]]] = {

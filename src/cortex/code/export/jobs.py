@@ -40,7 +40,7 @@ class ExportedSource(Struct, frozen=True):
 
 
 class UnitDependency(Struct, frozen=True):
-    """A use of `target` by `source`. It is `transitive` if impact analysis follows it past the first step as certain."""
+    """A use of `target` by `source`. It is `transitive` if impact analysis also relies on it at later depths."""
 
     source: UnitAddress
     target: UnitAddress

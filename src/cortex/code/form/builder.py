@@ -1,4 +1,4 @@
-"""Builds the units and the form of one file, while a language's lowering walks its syntax tree.
+"""The builder of a file's symbols and intermediate representation (IR), called by a language's lowering.
 
 with builder.function("method", "total", node, name_node, body) as function:
     builder.parameter("cart", declared=builder.instance(builder.name("Cart", type_node)), type_text="Cart")
@@ -172,7 +172,7 @@ class FormBuilder:
         return options[0] if len(options) == 1 else self._add(ex.UnionExpr(tuple(options)), more_operands=options)
 
     def element(self, owner: int, position: int | None = None) -> int:
-        """Add the element that iterating `owner` yields (a key, for a mapping), or that unpacking puts at `position`."""
+        """Add an element from iterating `owner` (a key, for a mapping), or from unpacking it at `position`."""
         return self._add(ex.ElementExpr(owner, position), owner)
 
     def spread(self, owner: int) -> int:

@@ -13,12 +13,12 @@ ParameterKind = Literal["positional", "keyword", "rest", "keyword_rest", "receiv
 # class_method: its receiver is the class.
 # property:     reading it calls it.
 # setter:       assigning to it calls it.
-# declaration:  a prototype or overload signature, which gives way to a definition of the same name.
+# declaration:  a prototype or overload signature, used only if there is no definition of the same name.
 # structural:   an interface that every type with its methods implements.
 # partial:      a class that shares its members with the other partial classes of its name and namespace.
 # extension:    a function that is called like a method of the type of its first parameter.
 # override:     declared to replace a method of a base, which may be outside the tree.
-# transparent:  a wrapper that stands for the function that it wraps.
+# transparent:  a wrapper that is treated as the function that it wraps.
 ScopeFlag = Literal[
     "static",
     "class_method",

@@ -30,7 +30,7 @@ _DETAILS = re.compile(r"\n\s*(?:[:@]\w|>>>|```|(?:Args|Arguments|Parameters|Retu
 
 
 class BlobDocuments(Struct, frozen=True):
-    """A `UNIT_RECORD` per symbol, and the tokens to index by ordinal. A token is `term`, or `term!3` for a count of 3."""
+    """A `UNIT_RECORD` per symbol, and the tokens to index by ordinal. A token is `term` or `term!<count>`."""
 
     records: bytes = b""
     tokens: dict[int, str] = {}

@@ -1,7 +1,7 @@
--- All of this is derived. The file is emptied when this schema or the code that fills it changes.
+-- All of this data is derived. The database is reset when this schema or the code that fills it changes.
 
 -- `generation` changes when blobs are deleted, which tells other processes to drop the row ids that they hold.
--- Vectors outlive a change of `version` as long as `text_version` stays.
+-- Vectors are kept when `version` changes, as long as `text_version` is the same.
 CREATE TABLE state (
     version      TEXT NOT NULL,
     text_version TEXT NOT NULL,
@@ -9,7 +9,7 @@ CREATE TABLE state (
     collected_at INTEGER NOT NULL
 ) STRICT;
 
--- `path_language` is what the file's name says, or '' where only a #! line can tell; `language` is the outcome.
+-- `path_language` is the language that the file name implies, or '' if a #! line decides. `language` is the result.
 CREATE TABLE blob (
     id            INTEGER PRIMARY KEY AUTOINCREMENT,
     oid           BLOB NOT NULL,
@@ -37,7 +37,7 @@ CREATE VIRTUAL TABLE name USING fts5(tokens, content='', contentless_delete=1, d
 CREATE VIRTUAL TABLE name_count USING fts5vocab(name, row);
 CREATE VIRTUAL TABLE name_instance USING fts5vocab(name, instance);
 
--- What was last seen in a folder on disk, as differences from the commit `base` (from nothing if that is NULL).
+-- The last scanned state of a folder, as differences from the commit `base` (or from an empty tree if NULL).
 CREATE TABLE tree (
     id       INTEGER PRIMARY KEY,
     root     TEXT NOT NULL UNIQUE,
@@ -61,20 +61,20 @@ CREATE TABLE entry (
     PRIMARY KEY (tree, path)
 ) STRICT, WITHOUT ROWID;
 
--- See answers/overview.py.
+-- Cached rankings for the code map. See answers/overview.py.
 CREATE TABLE ranking (
     id          INTEGER PRIMARY KEY,
     revision    TEXT NOT NULL UNIQUE,
     definitions BLOB NOT NULL
 ) STRICT;
 
--- Search; see search/DESIGN.md. `records` has one record of fixed size for each unit.
+-- Search; see search/DESIGN.md. `records` has one fixed-size record for each symbol.
 CREATE TABLE search_blob (
     blob    INTEGER PRIMARY KEY REFERENCES blob ON DELETE CASCADE,
     records BLOB NOT NULL
 ) STRICT;
 
--- The terms of each unit; the rowid is made of the blob's id and the unit's ordinal.
+-- The terms of each symbol. The rowid combines the blob's id and the symbol's ordinal.
 CREATE VIRTUAL TABLE word USING fts5(
     tokens, content='', contentless_delete=1, detail=none, tokenize="ascii tokenchars '!#'"
 );

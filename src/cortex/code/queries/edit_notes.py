@@ -1,4 +1,4 @@
-"""The line or two that an agent reads after an edit: what it touches elsewhere, and who else changes that code."""
+"""The notes that an agent sees after an edit: the code it affects, and other worktrees that change that code."""
 
 from collections import defaultdict
 from collections.abc import Sequence
@@ -28,13 +28,13 @@ _RECENT_FILES_MAX = 20
 _CLAUSES_MAX = 3
 _PLACES_MAX = 3
 
-# The last described version of each file, so that a shell command does not bring up earlier edits again.
+# The last reported version of each file, so that a shell command does not report earlier edits again.
 _described: WeakKeyDictionary[Tree, dict[str, FileEntry | None]] = WeakKeyDictionary()
 _LOCK_WARNINGS_MAX = 3
 
 
 def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
-    """The notes on the latest change of each file. Where that is not known, on its changes since the last commit."""
+    """Describe each file's latest change or, if that is unknown, its changes since the last commit."""
     old_blobs = _find_old_blobs(inquiry, question.paths)
     if not question.paths:
         old_blobs = {path: blob for path, blob in old_blobs.items() if not _was_described(inquiry.view.tree, path)}
@@ -42,7 +42,7 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
         change
         for path in inquiry.until_deadline(old_blobs)
         for change in list_unit_changes(inquiry, inquiry.view.tree, path, old_blobs[path])
-        # A syntax error in the middle of an edit can hide units that are still there.
+        # A syntax error in an unfinished edit can hide symbols that still exist.
         if change.id.ordinal != MODULE_UNIT and not (change.kind == "removed" and path in inquiry.view.syntax_errors)
     ]
     changes = inquiry.cut(sorted(changes, key=lambda change: list(CHANGE_VERBS).index(change.kind)), CHANGED_UNITS_MAX)
@@ -52,7 +52,7 @@ def describe_edit(inquiry: Inquiry, question: DescribeEdit) -> EditNotes:
             users += list_direct_users(inquiry, change.id)
     inquiry.edges.update(step.certainty for step in users)
     lines = [_describe_users(inquiry, changes, users), _describe_collisions(inquiry, changes, users)]
-    # Last, because the question is asked again if a file changes under it.
+    # Record this last, because the query is retried if a file changes while it runs.
     _described.setdefault(inquiry.view.tree, {}).update({path: inquiry.view.files.get(path) for path in old_blobs})
     return inquiry.answer(EditNotes, lines=[escape_closing_tags(line) for line in lines if line])
 
@@ -69,7 +69,7 @@ def _find_old_blobs(inquiry: Inquiry, names: Sequence[str]) -> dict[str, str | N
     edited = set(filter(inquiry.has_edges, edited if names else list(tree.previous)[-_RECENT_FILES_MAX:]))
     blobs = {path: tree.previous[path] for path in edited if path in tree.previous}
     if edited and tree.kind != "folder" and (not names or len(blobs) < len(edited)):
-        # What a checkout or a pull brought is nobody's edit.
+        # Changes from a checkout or a pull are not edits.
         uncommitted = {file.path: file.old for file in inquiry.workspace.changes(tree) if file.path in edited}
         blobs = {path: blobs.get(path, old.blob if old else None) for path, old in uncommitted.items()}
     return dict(sorted(blobs.items()))
@@ -83,7 +83,7 @@ def _describe_users(inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequ
         steps = [step for step in users if step.via == address and _is_worth_noting(change, step, edited)]
         steps.sort(key=lambda step: (step.doubt, step.relation == "import", is_test_code(step.site), step.unit))
         if steps:
-            places = join_some([_name_place(inquiry, step) for step in steps], _PLACES_MAX)
+            places = join_some([_format_location(inquiry, step) for step in steps], _PLACES_MAX)
             still = "still " * (change.kind == "removed")
             clauses.append(
                 f"{CHANGE_VERBS[change.kind]} {quote_name(change.unit.qualified_name)}, {still}used by {places}"
@@ -101,7 +101,7 @@ def _describe_collisions(inquiry: Inquiry, changes: Sequence[UnitChange], users:
     if not changes:
         return ""
     search = CollisionSearch(inquiry, changes, users)
-    # Only a change that breaks callers is worth searching the other trees' new code for.
+    # Search the other trees' new code only for changes that can break callers.
     breaking = [change for change in changes if change.kind in ("removed", "signature")]
     peers = list_peers(inquiry.workspace, inquiry.view.tree, search.concerns, SIBLINGS_MAX, whole=bool(breaking))
     trees: dict[tuple[int, str, str], set[str]] = defaultdict(set)
@@ -115,7 +115,7 @@ def _describe_collisions(inquiry: Inquiry, changes: Sequence[UnitChange], users:
     return f"Meanwhile {_join_clauses(clauses)}" if clauses else ""
 
 
-def _name_place(inquiry: Inquiry, step: UnitStep) -> str:
+def _format_location(inquiry: Inquiry, step: UnitStep) -> str:
     name, place = format_name(inquiry.locate(step.unit)), f"{quote_name(step.site)}:{step.lines[0]}"
     return "possibly " * (step.certainty == "possible") + (f"{name} ({place})" if step.unit.ordinal else place)
 
@@ -127,14 +127,14 @@ def _join_clauses(clauses: Sequence[str]) -> str:
 
 
 def describe_locks(inquiry: Inquiry, agent: str, names: Sequence[str]) -> list[str]:
-    """A line for each of the first few locks in or above the edited files; without any, those that changed last."""
+    """Describe the first few locks that others hold on the edited files (default: the latest changed files)."""
     tree = inquiry.view.tree
     edited = [] if names else [LockTarget(path) for path in list(tree.previous)[-_RECENT_FILES_MAX:]]
     for name in names:
         with suppress(Invalid):  # agents also edit files outside the tree
             edited.append(LockTarget(tree.locate(name, inquiry.folder)))
     others = (lease for lease in list_leases(inquiry.workspace.work_db) if lease.holder != LockHolder(agent, tree.id))
-    found = [lease for lease in others if any(map(lease.target.overlaps, edited))]
-    lines = [f"Locked: {lease.show().describe()}." for lease in found[:_LOCK_WARNINGS_MAX]]
-    more = len(found) - len(lines)
+    overlapping = [lease for lease in others if any(map(lease.target.overlaps, edited))]
+    lines = [f"Locked: {lease.show().describe()}." for lease in overlapping[:_LOCK_WARNINGS_MAX]]
+    more = len(overlapping) - len(lines)
     return [*lines, f"`cortex lock list` shows {more:,} more there."] if more else lines

@@ -1,4 +1,4 @@
-"""The handlers of questions: each opens the tree, starts the clock and calls the function that answers."""
+"""Handlers of code queries. Each opens the tree, sets the deadline and calls the query's function."""
 
 import time
 import typing
@@ -24,41 +24,44 @@ from cortex.errors import Forbidden, Invalid
 
 
 def make_handler(answer: Callable[[Inquiry, Any], CodeAnswer]) -> Callable[[JobContext, Any], CodeAnswer]:
-    """The handler for the job that `answer` takes as its `question`.
+    """Build the job handler for `answer`. The job type is taken from its `question` parameter.
 
-    A deadline in the question includes indexing. The default one starts after it, so a first answer is complete.
+    An explicit deadline includes indexing time. The default one starts after indexing, so a first result is complete.
     """
 
     def handle(ctx: JobContext, job: CodeQuestion[Any]) -> CodeAnswer:
         deadline = None if job.deadline_ms is None else time.monotonic() + job.deadline_ms / 1000
 
-        def inquire(opened: OpenedTree) -> CodeAnswer:
+        def run_query(opened: OpenedTree) -> CodeAnswer:
             if follow_target(ctx, opened.workspace, opened.view.tree):
                 opened.view.catch_up(ctx.progress, deadline)
             default = time.monotonic() + ctx.settings.deadline_ms * job.deadline_factor / 1000
             return answer(Inquiry(opened, deadline or default, ctx.check_cancelled), job)
 
-        return ask_tree(ctx, job, inquire, deadline)
+        return ask_tree(ctx, job, run_query, deadline)
 
     handle.__annotations__["job"] = typing.get_type_hints(answer)["question"]
     return handle
 
 
 def show_code(ctx: JobContext, job: ShowCode) -> CodeAnswer:
-    """The only question that quotes files which are not indexed, and so the only one that could quote secrets."""
+    """Show source, with an access check: this is the only query that can quote unindexed files such as secrets."""
 
     def answer(inquiry: Inquiry, question: ShowCode) -> CodeAnswer:
         shown = listing.show_code(inquiry, question)
         for path in sorted({unit.path for unit in shown.units}):
             if not ctx.caller.may_read_secrets and is_secret_file(path, inquiry.view.read(path)):
-                raise Forbidden(f"{path} is a secrets file", "over the network, only an admin of all projects reads it")
+                raise Forbidden(
+                    f"cannot show {path}: it is a secrets file",
+                    "over the network, reading it requires admin access to all projects",
+                )
         return shown
 
     return make_handler(answer)(ctx, job)
 
 
 def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
-    """What a hook asks after an edit. The author is recorded first, since indexing may take long."""
+    """Handle a hook's query after an edit. The author is recorded first, because indexing may be slow."""
     _record_author(ctx, job, job.paths)
 
     def answer(inquiry: Inquiry, question: DescribeEdit) -> CodeAnswer:
@@ -70,7 +73,7 @@ def describe_edit(ctx: JobContext, job: DescribeEdit) -> CodeAnswer:
 
 
 def _record_author(ctx: JobContext, job: TreeJob[Any], edited: Sequence[str]) -> None:
-    """Keep what the caller's tool changed, as the caller's work. No paths stand for a shell command."""
+    """Record the caller as the author of its tool's changes. `edited` is empty after a shell command."""
     with open_versions(ctx, job) as opened:
         paths = []
         for name in edited:

@@ -1,1 +1,1 @@
-"""Finds the edges of a tree on demand, from the intermediate forms of its files."""
+"""The resolver, which finds calls, imports and other edges on demand from the intermediate representation."""

@@ -1,4 +1,4 @@
-"""Bounds the memory that the resolvers of a process use together. Eviction costs time and never changes an answer."""
+"""The memory limit shared by all resolvers in a process. Eviction costs time but never changes a result."""
 
 import threading
 from collections import OrderedDict
@@ -12,7 +12,7 @@ from cortex.code.resolve.edges import CodeEdge
 FORM_BYTES_MAX = 24 * 1024 * 1024
 MEMO_BYTES_MAX = 28 * 1024 * 1024
 _RECOUNTS_PER_TURNOVER = 8
-# Between two trims of the memos, the loaded forms grow by about the size of this many new ones.
+# The estimated growth of the cached files between two memo trims, as a number of new files.
 _ADDITIONS_PER_TRIM = 8
 _ENTRY_BYTES = 200
 _RESULT_BYTES = 260
@@ -49,7 +49,7 @@ class MemoTable:
         self._answer_bytes += size
 
     def shrink(self, answer_bytes_max: int) -> None:
-        """Drop the intermediate results. Answers save the most work for their size, so the newest stay."""
+        """Drop the intermediate results. Keep the newest final results, which save the most work for their size."""
         answers, self._answer_bytes = [], 0
         for key, edges in reversed(self.answers.copy().items()):
             if self._answer_bytes + _estimate_answer_bytes(edges) <= answer_bytes_max:
@@ -60,7 +60,7 @@ class MemoTable:
 
 
 class ResolverCache:
-    """Loaded forms, which all trees share, and the budget of the trees' memo tables."""
+    """A cache of loaded intermediate representations for all trees, and the memory budget for their memo tables."""
 
     def __init__(self, form_bytes_max: int = FORM_BYTES_MAX, memo_bytes_max: int = MEMO_BYTES_MAX) -> None:
         self.forms: OrderedDict[Hashable, Form] = OrderedDict()
@@ -73,7 +73,7 @@ class ResolverCache:
         self._lock = threading.Lock()
 
     def add_form(self, key: Hashable, form: Form) -> None:
-        """Keep a form, and drop the oldest others until the rest fit."""
+        """Cache a file's intermediate representation, and evict the oldest ones over the size limit."""
         with self._lock:
             if self.forms.setdefault(key, form) is form:
                 self.form_bytes += form.size_bytes
@@ -81,7 +81,7 @@ class ResolverCache:
             self._evict_forms(1)
 
     def _evict_forms(self, additions: int) -> None:
-        """Forms grow while they are read. Counting them again takes long, so it waits for enough additions."""
+        """Evict files over the limit. Their sizes grow as they are read, but are recounted only periodically."""
         self._additions += additions
         if self._additions * _RECOUNTS_PER_TURNOVER >= len(self.forms):
             self._counted_bytes = {key: form.size_bytes for key, form in self.forms.items()}
@@ -103,7 +103,7 @@ class ResolverCache:
                     table.shrink(self.memo_bytes_max // 2 if table is current else 0)
 
     def clear(self, spared: MemoTable | None = None) -> None:
-        """Drop all forms and empty all memo tables, except for the newest answers in `spared`."""
+        """Drop all cached files and empty all memo tables, except for the newest final results in `spared`."""
         with self._lock:
             self.forms, self.form_bytes, self._counted_bytes = OrderedDict(), 0, {}
             for table in list(self._tables):

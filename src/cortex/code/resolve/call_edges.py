@@ -1,4 +1,4 @@
-"""Turns the targets of calls into edges, and says how sure each is."""
+"""Conversion of call targets to edges, each with a certainty."""
 
 from collections.abc import Iterator
 
@@ -20,15 +20,15 @@ from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.evaluate.values import UNKNOWNS
 from cortex.code.resolve.hierarchy import list_overriders, may_dispatch
 
-# A call on an unknown receiver whose name more files define gets one edge without a target, not one to each.
-NAMESAKES_MAX = 12
+# If more files than this define a name, a call on an unknown receiver gets one edge without a target.
+SAME_NAME_FILES_MAX = 12
 
 _Access = ex.CallExpr | ex.NameExpr | ex.AttributeExpr | ex.StoreExpr
 _ROLE_KINDS: dict[str, EdgeKind] = {"wrapped": "decorated", "callback": "callback", "passed": "callback"}
 
 
 class SiteLinker:
-    """Makes the edges that start at a call, or at an access that may run a property."""
+    """A builder of the edges that start at a call, or at an access that may run a property."""
 
     def __init__(self, solver: Solver, site: Site) -> None:
         self.solver, (self.path, self.index) = solver, site
@@ -72,9 +72,9 @@ class SiteLinker:
         return is_spelled and not targets.isdisjoint(UNKNOWNS)
 
     def may_name(self, definition: Definition) -> bool:
-        """Whether this call, which could not be resolved, may be one of a definition, going by its name."""
+        """Check whether this unresolved call may refer to a definition, judging by its name."""
         solver, scope = self.solver, self.solver.scope(definition)
-        if self.name != scope.name or not _suits_access(scope.flags, self.access):
+        if self.name != scope.name or not _is_access_compatible(scope.flags, self.access):
             return False
         if (
             solver.rules(self.path).overloads
@@ -89,16 +89,16 @@ class SiteLinker:
         return not (needs_receiver and isinstance(self.callee, ex.NameExpr))
 
 
-def _suits_access(flags: tuple[str, ...], access: _Access) -> bool:
+def _is_access_compatible(flags: tuple[str, ...], access: _Access) -> bool:
     return "setter" in flags if isinstance(access, ex.StoreExpr) else "setter" not in flags or "property" in flags
 
 
 def find_callee_edges(
     solver: Solver, path: str, scope: int, *, nested: bool, possible: bool = True
 ) -> Iterator[CodeEdge]:
-    """The calls that a scope and its lambdas make; with `nested`, those of all definitions inside it too.
+    """Find the calls made by a scope and its lambdas. With `nested`, include all definitions inside it.
 
-    Without `possible`, no overriders, namesakes or properties are looked for: an unresolved call gets no target.
+    Without `possible`, skip overrides, properties and matches by name. An unresolved call then has no target.
     """
     form = solver.form(path)
     for index, expression in form.read_scope(scope):
@@ -141,17 +141,17 @@ def _link_possible_callees(call: SiteLinker, targets: v.Values) -> Iterator[Code
                 call.link(one, "possible", "dispatch") for one in overriders if may_dispatch(solver, target, one)
             )
     if isinstance(call.access, ex.CallExpr) and call.is_unresolved(targets):
-        namesakes = _list_namesakes(call)
-        yield from (call.link(one, "possible") for one in namesakes)
-        if not namesakes:
+        candidates = _list_matches_by_name(call)
+        yield from (call.link(one, "possible") for one in candidates)
+        if not candidates:
             yield call.link(
                 None, "possible", name=last_name(solver.form(call.path).expression, call.access.callee) or "?"
             )
 
 
-def _list_namesakes(call: SiteLinker) -> list[Definition]:
+def _list_matches_by_name(call: SiteLinker) -> list[Definition]:
     solver, key = call.solver, keys.DEFINITION + call.name
-    if len(solver.files_mentioning(key, call.path)) > NAMESAKES_MAX:
+    if len(solver.files_mentioning(key, call.path)) > SAME_NAME_FILES_MAX:
         return []
     scopes = listed_scopes(solver, key, call.path)
     definitions = [one for scope in scopes for one in solver.evaluate(scope.path, solver.scope(scope).start)]

@@ -1,4 +1,4 @@
-"""Finds the callers of a function or class, and possible ones wherever the search had to stop."""
+"""The search for the callers of a function or class. If it hits a limit, the rest are reported as possible."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -23,24 +23,24 @@ from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.handovers import is_handed_over, is_inert_use
 from cortex.code.resolve.hierarchy import list_overridden, may_dispatch, may_replace_member
 
-# Following a parameter means finding the callers of another function. A question does that for this many calls by
-# name, and for as many that the value was followed to. The other calls stay possible.
+# Following a parameter requires finding the callers of another function, which is expensive. A query does it for this
+# many calls found by name, and as many found by value flow. Other calls are reported as possible.
 FOLLOWED_CANDIDATES_MAX = 12
-STAND_IN_EDGES_MAX = 50
+FALLBACK_EDGES_MAX = 50
 
 
 def find_caller_edges(solver: Solver, definition: Definition, guesses: bool = True) -> Iterator[CodeEdge]:
-    """The calls of a function, or the instantiations of a class."""
+    """Find the calls of a function, or the instantiations of a class."""
     finder = _CallerFinder(solver, definition, guesses)
     with solver.without_parameters():
         yield from finder.link_candidates()
     yield from finder.follow_parameters()
     with solver.without_parameters():
-        yield from finder.link_stand_ins()
+        yield from finder.link_fallbacks()
 
 
 class _CallerFinder:
-    """The three steps of one question."""
+    """One search for callers, in three steps: link candidates, follow parameters, and add fallback edges."""
 
     def __init__(self, solver: Solver, definition: Definition, guesses: bool) -> None:
         self.solver, self.definition = solver, definition
@@ -65,7 +65,7 @@ class _CallerFinder:
             yield from self._link(call, targets)
 
     def _find_named_targets(self, call: SiteLinker) -> v.Values:
-        """The calls of one top-level name in a file's functions all enter the same, so only the first is evaluated."""
+        """Find a call's targets. All calls of a top-level name in one file have the same targets, so cache them."""
         solver, rules = self.solver, self.solver.rules(call.path)
         is_plain = (
             isinstance(call.access, ex.CallExpr)
@@ -88,8 +88,8 @@ class _CallerFinder:
         for site in self._postponed_named + self._postponed_indirect:
             yield from self._link(SiteLinker(self.solver, site), find_targets(self.solver, *site))
 
-    def link_stand_ins(self) -> Iterator[CodeEdge]:
-        """Where the value could not be followed, the places that hand it on stand for the calls."""
+    def link_fallbacks(self) -> Iterator[CodeEdge]:
+        """If the value could not be tracked, report the places that pass it on as possible callers."""
         solver, definition, search = self.solver, self.definition, self.search
         is_function = search.named == [definition] and isinstance(definition, v.FunctionValue)
         if not self._has_callers or (is_function and not (search.flow.is_complete and self._has_indirect_callers)):
@@ -97,13 +97,13 @@ class _CallerFinder:
         if self._has_callers or not search.guesses:
             return
         for site in ([] if search.escapes else self._unresolved_indirect + search.doubtful_escapes)[
-            :STAND_IN_EDGES_MAX
+            :FALLBACK_EDGES_MAX
         ]:
             yield SiteLinker(solver, site).link(definition, "possible", "callback")
         if "override" in solver.scope(definition).flags:
             yield from _link_outside_dispatch(solver, definition)
         if solver.rules(definition.path).is_called_implicitly(solver.scope(definition).name):
-            yield from islice(_link_instantiations(solver, definition), STAND_IN_EDGES_MAX)
+            yield from islice(_link_instantiations(solver, definition), FALLBACK_EDGES_MAX)
 
     def _link(self, call: SiteLinker, targets: v.Values) -> list[CodeEdge]:
         site = call.path, call.index
@@ -117,7 +117,7 @@ class _CallerFinder:
 
 
 def _link_outside_dispatch(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """Outside code may call a method that overrides one of its own. The unit around it stands for those calls."""
+    """Report the enclosing symbol as a possible caller of a method that overrides one from external code."""
     owners = list_declaring_classes(solver, method)
     if not list_overridden(solver, method) and all(find_foreign_base(solver, cls) for cls in owners):
         source, target = (
@@ -128,11 +128,11 @@ def _link_outside_dispatch(solver: Solver, method: Definition) -> Iterator[CodeE
 
 
 def _link_instantiations(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """An operator or the runtime may call a special method wherever an instance goes."""
+    """Report each instantiation of a class as a possible caller of a method that may be called implicitly."""
     target = solver.unit_id(method.path, method.scope)
     for cls in list_declaring_classes(solver, method):
-        for heir in (cls, *(list_few_descendants(solver, cls) or ())):
-            for edge in find_caller_edges(solver, heir):
+        for subclass in (cls, *(list_few_descendants(solver, cls) or ())):
+            for edge in find_caller_edges(solver, subclass):
                 yield replace(edge, target=target, certainty="possible", kind="call")
 
 
@@ -153,7 +153,9 @@ def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> 
         return [call.link_entered(target) for target in entered]
     if any(_may_run_instead(solver, target, definition) for target in targets):
         return [call.link(definition, "possible", "dispatch")]
-    if (call.is_unresolved(targets) or _is_held_outside(call, targets)) and any(map(call.may_name, search.named)):
+    if (call.is_unresolved(targets) or _may_be_stored_externally(call, targets)) and any(
+        map(call.may_name, search.named)
+    ):
         return [call.link(definition, "possible")]
     if (
         isinstance(call.callee, ex.AttributeExpr)
@@ -164,8 +166,8 @@ def _link_candidate(call: SiteLinker, targets: v.Values, search: CallSearch) -> 
     return []
 
 
-def _is_held_outside(call: SiteLinker, targets: v.Values) -> bool:
-    """In `request.user.greet()` with `request` of an outside class, `user` may still be an object of the tree."""
+def _may_be_stored_externally(call: SiteLinker, targets: v.Values) -> bool:
+    """Check for a call like `request.user.greet()`, where `request` is external but `user` may be from the tree."""
     rules = call.solver.rules(call.path)
     owners = [part for one in targets if isinstance(one, v.OutsideValue) for part in one.name.split(".")[:-2]]
     return not rules.static_types and any(map(rules.is_outside_class, owners))
@@ -184,7 +186,7 @@ def _may_run_instead(solver: Solver, target: v.AbstractValue, method: Definition
 
 
 def _may_implement(solver: Solver, called: v.FunctionValue, method: Definition) -> bool:
-    """Whether `called` is a method of a structural interface, and `method` its namesake in an object literal."""
+    """Check whether `called` is a structural interface's method, and `method` implements it in an object literal."""
     form, scope = solver.form(method.path), solver.scope(method)
     return (
         scope.name == solver.scope(called).name

@@ -1,4 +1,4 @@
-"""What the resolver answers with."""
+"""The resolver's result types."""
 
 from typing import Literal
 
@@ -8,8 +8,8 @@ from cortex.code.units import UnitId
 
 # certain:  follows from names, imports and types.
 # argument: follows from what some caller passes to a parameter.
-# possible: the name fits but the receiver is unknown, the target overrides the method that is called, or it is handed
-#           to code that cannot be followed.
+# possible: the name matches but the receiver is unknown, the target overrides the called method, or the target is
+#           passed to unanalyzed code.
 # outside:  the target is not in the tree.
 Certainty = Literal["certain", "argument", "possible", "outside"]
 CERTAINTIES: tuple[Certainty, ...] = ("certain", "argument", "possible", "outside")
@@ -25,17 +25,17 @@ EdgeKind = Literal[
     "read",
     "write",
     "import",
-    "type_import",  # an import that only a type checker runs
+    "type_import",  # an import that only a type checker uses
     "inherit",
     "override",
 ]
 
 
 class CodeEdge(Struct, frozen=True, gc=False):
-    """An edge from `line` of the unit `source`.
+    """An edge from `line` of the symbol `source`.
 
-    `target` is None where it is outside the tree or unknown; `name` then says what the code calls it. An edge between
-    files ends at a module unit.
+    `target` is None if it is external or unknown, and `name` is then the name used in the code. An edge between files
+    ends at a module symbol.
     """
 
     source: UnitId
@@ -47,14 +47,14 @@ class CodeEdge(Struct, frozen=True, gc=False):
 
 
 class EdgeList(Struct, frozen=True):
-    """Edges in the order of path and line. `partial` says that the deadline passed before all were found."""
+    """Edges sorted by path and line. `partial` means that the deadline passed before all were found."""
 
     edges: tuple[CodeEdge, ...]
     partial: bool = False
 
 
 class CallGraph(Struct, frozen=True):
-    """Every caller with its callees, by qualified name. `counts` includes the possible edges that were left out."""
+    """Every caller with its callees, by qualified name. `counts` includes possible edges that were omitted."""
 
     calls: dict[str, list[str]]
     counts: dict[Certainty, int]

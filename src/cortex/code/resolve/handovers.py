@@ -1,4 +1,4 @@
-"""Tells a function that is handed to other code, which may call it, from one that is only exported or named."""
+"""Distinguishing a function that is passed to code that may call it from one that is only exported or aliased."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.access_paths import last_name
@@ -9,7 +9,7 @@ _CARRIERS = (ex.MappingExpr, ex.SequenceExpr, ex.UnionExpr, ex.DeclaredExpr)
 
 
 def is_inert_use(solver: Solver, site: Site) -> bool:
-    """Whether a use of a function only exports it, or reads a property that the tree has given it."""
+    """Check whether a use of a function only exports it, or reads a property that the tree has set on it."""
     form, rules = solver.form(site[0]), solver.rules(site[0])
     if not rules.module_value:
         return False
@@ -25,7 +25,7 @@ def is_inert_use(solver: Solver, site: Site) -> bool:
 
 
 def is_handed_over(solver: Solver, site: Site) -> bool:
-    """Whether a function is passed, returned or stored on a foreign object in the very place that defines it."""
+    """Check whether a function is passed, returned or stored on an external object right where it is defined."""
     for destination in _list_destinations(solver, site):
         if isinstance(destination, ex.CallExpr) and destination.kind == "call":
             return True
@@ -38,7 +38,7 @@ def is_handed_over(solver: Solver, site: Site) -> bool:
 
 
 def _list_destinations(solver: Solver, site: Site) -> list[ex.Expression]:
-    """The expressions that a value goes to, by itself or inside literals."""
+    """List the expressions that a value flows into, directly or inside literals."""
     form, carriers, destinations = solver.form(site[0]), [site[1]], []
     for carrier in carriers:
         for index in form.consumers(carrier):

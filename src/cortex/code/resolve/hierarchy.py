@@ -19,7 +19,7 @@ from cortex.code.resolve.evaluate.values import (
 
 
 def find_base_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
-    """From a class to its direct bases, and to the structural interfaces that it satisfies."""
+    """Find the edges from a class to its direct bases and to the structural interfaces that it satisfies."""
     if isinstance(cls, ClassValue):
         for base in classes.list_bases(solver, cls):
             yield from _link(solver, cls, base, "inherit")
@@ -30,20 +30,20 @@ def find_base_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
 
 
 def find_subclass_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
-    """To a class from its direct subclasses, and to a structural interface from the types that satisfy it."""
+    """Find the edges to a class from its direct subclasses, or to a structural interface from its implementations."""
     if isinstance(cls, ClassValue):
         for subclass in (*classes.list_subclasses(solver, cls), *_list_implementations(solver, cls)):
             yield from _link(solver, subclass, cls, "inherit")
 
 
 def find_override_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """From a method to those that it overrides."""
+    """Find the edges from a method to the methods that it overrides."""
     for overridden in list_overridden(solver, method):
         yield from _link(solver, method, overridden, "override")
 
 
 def find_overrider_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """To a method from those that override it."""
+    """Find the edges to a method from the methods that override it."""
     for overrider in list_overriders(solver, method):
         yield from _link(solver, overrider, method, "override")
 
@@ -61,7 +61,7 @@ def _link(solver: Solver, source: Definition, target: AbstractValue, kind: EdgeK
 
 @structure_query
 def list_overridden(solver: Solver, method: Definition) -> tuple[FunctionValue, ...]:
-    """The methods of bases and interfaces that a method replaces."""
+    """List the methods of bases and interfaces that a method overrides."""
     name = solver.scope(method).name
     return tuple(
         other
@@ -74,7 +74,7 @@ def list_overridden(solver: Solver, method: Definition) -> tuple[FunctionValue, 
 
 @structure_query
 def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, ...]:
-    """The methods of subclasses and implementations that replace a method."""
+    """List the methods of subclasses and implementations that override a method."""
     return tuple(
         other
         for cls in list_declaring_classes(solver, method)
@@ -87,7 +87,7 @@ def list_overriders(solver: Solver, method: Definition) -> tuple[FunctionValue, 
 
 
 def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> bool:
-    """Whether a call that names the method `called` may run `method`, because its receiver may be of a subtype."""
+    """Check whether a call of the method `called` may run `method`, because the receiver may be of a subtype."""
     receiver = called.receiver
     if solver.scope(called).name != solver.scope(method).name:
         return False
@@ -103,9 +103,9 @@ def may_dispatch(solver: Solver, called: FunctionValue, method: Definition) -> b
 
 
 def may_replace_member(solver: Solver, path: str, access: AttributeExpr, method: Definition) -> bool:
-    """Whether, without static types, an access may reach a method although its owner's class has another member.
+    """Check whether, in a dynamic language, an access may reach `method` although it resolves to another member.
 
-    A subclass may replace a field with a property, and may put another base next in line for `super`.
+    A subclass may replace a field with a property, or change which base `super` resolves to.
     """
     if solver.rules(path).static_types or not (declaring := list_declaring_classes(solver, method)):
         return False
@@ -118,40 +118,42 @@ def may_replace_member(solver: Solver, path: str, access: AttributeExpr, method:
 
 def _may_follow(solver: Solver, first: ClassValue, second: ClassValue, name: str) -> bool:
     own = set(classes.find_own_bindings(solver, second, name))
-    for heir in classes.list_common_heirs(solver, second, first):
-        order = classes.list_ancestors(solver, heir)
-        if heir != second and not own.isdisjoint(
-            classes.find_class_bindings(solver, heir, name, order.index(first) + 1)
+    for subclass in classes.list_common_heirs(solver, second, first):
+        order = classes.list_ancestors(solver, subclass)
+        if subclass != second and not own.isdisjoint(
+            classes.find_class_bindings(solver, subclass, name, order.index(first) + 1)
         ):
             return True
     return False
 
 
 def _is_reached_through(solver: Solver, method: Definition, declared: ClassValue) -> bool:
-    return bool(_list_joining_classes(solver, method, declared))
+    return bool(_list_subtypes_with_method(solver, method, declared))
 
 
 @structure_query
-def _list_joining_classes(solver: Solver, method: Definition, declared: ClassValue) -> tuple[ClassValue, ...]:
-    """Subtypes of `declared` that have a method: its own class, or those that take it from a mixin."""
+def _list_subtypes_with_method(solver: Solver, method: Definition, declared: ClassValue) -> tuple[ClassValue, ...]:
+    """List the subtypes of `declared` that have a method, either as their own or from a mixin."""
     joining: list[ClassValue] = []
     for cls in list_declaring_classes(solver, method):
-        if declared in classes.list_ancestors(solver, cls)[1:] or declared in _list_served_interfaces(solver, method):
+        if declared in classes.list_ancestors(solver, cls)[1:] or declared in _list_satisfied_interfaces(
+            solver, method
+        ):
             joining.append(cls)
         elif cls not in classes.list_ancestors(solver, declared):
             heirs = classes.list_common_heirs(solver, cls, declared)
-            joining += [heir for heir in heirs if _inherits(solver, heir, cls, solver.scope(method).name)]
+            joining += [heir for heir in heirs if _has_inherited_member(solver, heir, cls, solver.scope(method).name)]
     return tuple(joining)
 
 
-def _inherits(solver: Solver, heir: ClassValue, base: ClassValue, name: str) -> bool:
+def _has_inherited_member(solver: Solver, subclass: ClassValue, base: ClassValue, name: str) -> bool:
     inherited = classes.find_class_bindings(solver, base, name, 0)
-    return set(inherited) <= set(classes.find_class_bindings(solver, heir, name, 0))
+    return set(inherited) <= set(classes.find_class_bindings(solver, subclass, name, 0))
 
 
 @structure_query
-def _list_served_interfaces(solver: Solver, method: Definition) -> tuple[ClassValue, ...]:
-    """The structural interfaces, with their subtypes, that a class satisfies with the help of a method."""
+def _list_satisfied_interfaces(solver: Solver, method: Definition) -> tuple[ClassValue, ...]:
+    """List the structural interfaces, and their subtypes, that a class satisfies by having this method."""
     name = solver.scope(method).name
     if not solver.files_mentioning(keys.REQUIREMENT + name, method.path):
         return ()
@@ -159,7 +161,7 @@ def _list_served_interfaces(solver: Solver, method: Definition) -> tuple[ClassVa
         interface
         for cls in list_declaring_classes(solver, method)
         for heir in (cls, *classes.list_descendants(solver, cls))
-        if _inherits(solver, heir, cls, name)
+        if _has_inherited_member(solver, heir, cls, name)
         for interface in _list_interfaces(solver, heir, name)
     )
     return tuple(one for interface in interfaces for one in (interface, *classes.list_descendants(solver, interface)))
@@ -212,7 +214,7 @@ def _list_method_names(solver: Solver, cls: ClassValue) -> tuple[str, ...]:
 
 @structure_query
 def _list_required_names(solver: Solver, cls: ClassValue) -> tuple[str, ...]:
-    """The names of a class's own methods that some structural interface has too."""
+    """List the names of a class's own methods that some structural interface also declares."""
     return tuple(
         name
         for part in classes.list_parts(solver, cls)
@@ -226,16 +228,18 @@ def _list_classes_with(solver: Solver, key: str, path: str) -> list[ClassValue]:
     return sorted({cls for method in methods for cls in list_declaring_classes(solver, method)})
 
 
-def _satisfies(solver: Solver, cls: ClassValue, interface: ClassValue) -> bool:
+def _is_implementation(solver: Solver, cls: ClassValue, interface: ClassValue) -> bool:
     return "structural" not in solver.scope(cls).flags and all(
         classes.find_class_bindings(solver, cls, name, 0) for name in _list_method_names(solver, interface)
     )
 
 
 def _list_interfaces(solver: Solver, cls: ClassValue, name: str) -> list[ClassValue]:
-    """The structural interfaces with a method `name` that a class satisfies."""
+    """List the structural interfaces that have a method `name` and that a class satisfies."""
     return [
-        one for one in _list_classes_with(solver, keys.REQUIREMENT + name, cls.path) if _satisfies(solver, cls, one)
+        one
+        for one in _list_classes_with(solver, keys.REQUIREMENT + name, cls.path)
+        if _is_implementation(solver, cls, one)
     ]
 
 
@@ -246,4 +250,4 @@ def _list_implementations(solver: Solver, interface: ClassValue) -> tuple[ClassV
     rarest = min(names, key=lambda name: len(solver.files_mentioning(keys.DEFINITION + name, interface.path)))
     defining = _list_classes_with(solver, keys.DEFINITION + rarest, interface.path)
     candidates = {one for cls in defining for one in (cls, *classes.list_descendants(solver, cls))}
-    return tuple(cls for cls in sorted(candidates) if _satisfies(solver, cls, interface))
+    return tuple(cls for cls in sorted(candidates) if _is_implementation(solver, cls, interface))

@@ -1,4 +1,4 @@
-"""Edges between files. An edge starts at the unit that holds the import and ends at the imported file's module unit."""
+"""Edges between files. Each goes from the symbol that contains an import to the imported file's module symbol."""
 
 from collections.abc import Iterator
 
@@ -13,32 +13,32 @@ from cortex.code.units import MODULE_UNIT, UnitId
 
 
 def find_import_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
-    """What a file imports. Where files share names without imports, also the first use of each other file."""
+    """Find a file's imports. In languages with shared namespaces, include the first use of each other file."""
     form = solver.form(path)
     sites = form.listed(keys.IMPORTS)
-    if _depends_by_names(solver, path):
+    if _has_implicit_imports(solver, path):
         sites += [index for index, one in form.read_scope(0) if isinstance(one, ex.NameExpr)]
     return _link_files(solver, [(path, index) for index in sites])
 
 
 def find_importer_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
-    """Those of all files' import edges that end at a file."""
+    """Find the import edges that end at a file."""
     rules = solver.rules(path)
     sites = set(find_import_candidates(solver, path))
     names = {word for word in rules.import_words(path) if word}
-    if _depends_by_names(solver, path):
+    if _has_implicit_imports(solver, path):
         names.update(_list_shared_names(solver, path))
     for name in sorted(names):
         sites.update(solver.listed(name, path), solver.listed(keys.IMPORT + name, path))
     expressions = {site: solver.form(site[0]).expression(site[1]) for site in sorted(sites)}
     candidates = [site for site, one in expressions.items() if isinstance(one, ex.ImportExpr)]
-    if _depends_by_names(solver, path):
+    if _has_implicit_imports(solver, path):
         candidates += [site for site, one in expressions.items() if isinstance(one, ex.NameExpr)]
     return (edge for edge in _link_files(solver, candidates) if edge.target and edge.target.path == path)
 
 
-def _depends_by_names(solver: Solver, path: str) -> bool:
-    """With prototypes a file depends on the headers that it includes, not on where the definitions are."""
+def _has_implicit_imports(solver: Solver, path: str) -> bool:
+    """Check whether using a shared name creates a dependency. In C and C++, only included headers do."""
     return solver.rules(path).shared_namespaces and not solver.rules(path).has_prototypes
 
 
@@ -60,33 +60,33 @@ def _link_files(solver: Solver, sites: list[Site]) -> Iterator[CodeEdge]:
         solver.check_deadline()
         use = solver.form(path).expression(index)
         assert isinstance(use, ex.ImportExpr | ex.NameExpr)
-        found = look_up(solver, path, index, use)
+        bindings = look_up(solver, path, index, use)
         source = solver.unit_id(path, use.scope)
         if isinstance(use, ex.NameExpr):
             files = {
                 one.path
-                for one in found
+                for one in bindings
                 if isinstance(one, v.BindingValue) and one.receiver is None and (path, one.path) not in linked
             }
             edges = [
                 CodeEdge(source, UnitId(file, MODULE_UNIT), use.line, "certain", "read") for file in files - {path}
             ]
         else:
-            files = _list_imported_files(solver, path, use, found)
+            files = _list_imported_files(solver, path, use, bindings)
             kind: EdgeKind = "type_import" if use.types_only else "import"
             edges = [CodeEdge(source, UnitId(file, MODULE_UNIT), use.line, "certain", kind) for file in files - {path}]
-            if not files and any(isinstance(one, v.OutsideValue) for one in found):
+            if not files and any(isinstance(one, v.OutsideValue) for one in bindings):
                 edges.append(CodeEdge(source, None, use.line, "outside", kind, use.specifier or use.name))
         linked.update([(path, file) for file in files])
         yield from edges
 
 
-def _list_imported_files(solver: Solver, path: str, statement: ex.ImportExpr, found: v.Values) -> set[str]:
-    modules = [one for one in found if isinstance(one, v.ModuleValue)]
+def _list_imported_files(solver: Solver, path: str, statement: ex.ImportExpr, bindings: v.Values) -> set[str]:
+    modules = [one for one in bindings if isinstance(one, v.ModuleValue)]
     if not modules and (module := find_module(solver, path, statement)):
         modules.append(module)
     if not modules:
-        return {one.path for one in found if isinstance(one, v.BindingValue)}
+        return {one.path for one in bindings if isinstance(one, v.BindingValue)}
     return {
         file
         for one in modules

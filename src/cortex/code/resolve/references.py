@@ -1,4 +1,4 @@
-"""Finds the places that name a unit: calls, reads, assignments, imports, annotations and lists of bases."""
+"""The search for references to a symbol: calls, reads, assignments, imports, annotations and base lists."""
 
 from collections.abc import Iterable, Iterator
 
@@ -29,14 +29,14 @@ _REEXPORTS_MAX = 20
 def find_reference_edges(
     solver: Solver, unit: UnitId, definition: Definition | None, guesses: bool = True
 ) -> Iterator[CodeEdge]:
-    """The references to a function or class, or, without a `definition`, to a variable."""
+    """Find the references to a function or class, or to a variable if `definition` is None."""
     if definition:
         return _link_uses(solver, unit, definition, find_definition_uses(solver, definition, guesses=guesses))
     return _link_uses(solver, unit, None, _find_variable_uses(solver, unit))
 
 
 def find_variable_calls(solver: Solver, unit: UnitId) -> Iterator[CodeEdge]:
-    """The references that call a variable. As for all references, no parameter is followed."""
+    """Find the references that call a variable. As with all references, parameters are not followed."""
     with solver.without_parameters():
         calls = (site for site in _find_variable_uses(solver, unit) if _is_called(solver, *site))
         yield from (edge for edge in _link_uses(solver, unit, None, calls) if edge.kind == "call")
@@ -48,7 +48,7 @@ def _find_variable_uses(solver: Solver, unit: UnitId) -> Iterator[Site]:
 
 def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses: Iterable[Site]) -> Iterator[CodeEdge]:
     declared = solver.form(unit.path).unit(unit.ordinal)
-    # A function's own variable hides a definition outside it, so the variable need not be evaluated.
+    # A local variable shadows an outer definition, so it does not need to be evaluated.
     is_shared = definition and not is_local(solver, definition) and not solver.rules(unit.path).static_types
     certainties: dict[v.Values, Certainty | None] = {}
     for path, index in uses:
@@ -56,14 +56,14 @@ def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses
         assert isinstance(use, NamedExpression)
         if is_shared and isinstance(use, ex.NameExpr) and is_computed_variable(solver.form(path), use):
             continue
-        found = look_up(solver, path, index, use)
-        if found not in certainties:
-            certainties[found] = (
-                _rate_definition(solver, found, definition)
+        bindings = look_up(solver, path, index, use)
+        if bindings not in certainties:
+            certainties[bindings] = (
+                _rate_definition(solver, bindings, definition)
                 if definition
-                else _rate_variable(solver, found, (unit.path, declared.expression))
+                else _rate_variable(solver, bindings, (unit.path, declared.expression))
             )
-        certainty = certainties[found]
+        certainty = certainties[bindings]
         if (
             certainty == "certain"
             and definition
@@ -71,7 +71,7 @@ def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses
         ):
             yield from (replace(edge, target=unit) for edge in chosen)
             continue
-        if certainty is None and use.name == declared.name and _is_doubtful(solver, path, use, found, definition):
+        if certainty is None and use.name == declared.name and _is_doubtful(solver, path, use, bindings, definition):
             certainty = "possible"
         if certainty is not None:
             yield CodeEdge(
@@ -80,7 +80,7 @@ def _link_uses(solver: Solver, unit: UnitId, definition: Definition | None, uses
 
 
 def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[CodeEdge] | None:
-    """A name means all its overloads, but a call only those that fit. None where no call makes that choice."""
+    """Link a use to an overload only if the call's arguments match it. Return None if the use is not such a call."""
     (path, index), form = use, solver.form(use[0])
     if not (solver.rules(path).overloads and isinstance(definition, v.FunctionValue)):
         return None
@@ -97,9 +97,9 @@ def _link_overload(solver: Solver, use: Site, definition: Definition) -> list[Co
 
 
 def _is_doubtful(
-    solver: Solver, path: str, use: NamedExpression, found: v.Values, definition: Definition | None
+    solver: Solver, path: str, use: NamedExpression, bindings: v.Values, definition: Definition | None
 ) -> bool:
-    if not found.isdisjoint(v.UNKNOWNS):
+    if not bindings.isdisjoint(v.UNKNOWNS):
         return True
     return (
         definition is not None
@@ -108,8 +108,8 @@ def _is_doubtful(
     )
 
 
-def _rate_definition(solver: Solver, found: v.Values, definition: Definition) -> Certainty | None:
-    values = evaluate_bindings(solver, found)
+def _rate_definition(solver: Solver, bindings: v.Values, definition: Definition) -> Certainty | None:
+    values = evaluate_bindings(solver, bindings)
     if select_definition(values, definition):
         return "certain"
     return (
@@ -119,22 +119,22 @@ def _rate_definition(solver: Solver, found: v.Values, definition: Definition) ->
     )
 
 
-def _rate_variable(solver: Solver, found: v.Values, declaration: Site) -> Certainty | None:
-    """Any assignment to the same name in the same scope is the same variable. Imports are followed to it."""
+def _rate_variable(solver: Solver, candidates: v.Values, declaration: Site) -> Certainty | None:
+    """Return "certain" if a lookup, after following imports, reaches any assignment to the declared variable."""
     variable = solver.form(declaration[0]).expression(declaration[1])
     if not isinstance(variable, ex.AssignExpr):
-        return "certain" if evaluate_bindings(solver, found) & solver.evaluate(*declaration) else None
+        return "certain" if evaluate_bindings(solver, candidates) & solver.evaluate(*declaration) else None
     assignments = {
         (declaration[0], one.expression)
         for one in solver.form(declaration[0]).scope(variable.scope).bindings[variable.name]
     }
     for _ in range(_REEXPORTS_MAX):
-        bindings = [(one.path, one.expression) for one in found if isinstance(one, v.BindingValue)]
+        bindings = [(one.path, one.expression) for one in candidates if isinstance(one, v.BindingValue)]
         if not bindings:
             break
         if not assignments.isdisjoint(bindings):
             return "certain"
-        found = v.unite([_follow_import(solver, *binding) for binding in bindings])
+        candidates = v.unite([_follow_import(solver, *binding) for binding in bindings])
     return None
 
 

@@ -1,4 +1,4 @@
-"""The questions that can be asked about the edges of a tree."""
+"""The resolver's public interface: queries about the edges of a tree."""
 
 import functools
 import sys
@@ -30,16 +30,16 @@ DEEP_GRAPH_FILES_MAX = 300
 FOLLOWING_GRAPH_FILES_MAX = 1_000
 _RECENT_UNITS_MAX = 50
 _NO_UNIT = UnitId("", 0)
-# The call graph names the functions that call expressions enter.
+# The edge kinds that the call graph includes: those from call expressions to functions.
 _GRAPH_KINDS = frozenset({"call", "callback", "dispatch", "overload"})
 
 
 class Resolver:
-    """Answers for one state of a tree: make a new one after any change. Making one reads nothing.
+    """Edge queries for one state of a tree. Create a new resolver after any change; doing so reads no files.
 
-    `level` is how many times a parameter is followed to the arguments of its callers. `deadline` is a reading of
-    `time.monotonic`; past it, an answer holds what was found so far, and asking again goes on from there.
-    Without `guesses`, uses on unknown receivers may be left out: they are the same for all methods of one name.
+    `level` is how many times a parameter is followed to its callers' arguments. `deadline` is a `time.monotonic` value.
+    After it, the result contains the edges found so far, and repeating the query continues from there. Without
+    `guesses`, uses on unknown receivers may be omitted, since they are the same for all methods of one name.
     """
 
     def __init__(
@@ -47,55 +47,55 @@ class Resolver:
     ) -> None:
         self._solver = Solver(tree, rules_for, EVALUATORS, cache)
         self._lock = threading.Lock()
-        # The units whose callers were asked for last. They guide background work, and no answer.
+        # The symbols whose callers were requested most recently. They guide background work and never affect results.
         self.recent_units: deque[UnitId] = deque(maxlen=_RECENT_UNITS_MAX)
 
     def callers(self, unit: UnitId, level: int = 1, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
-        """The calls of a function or property, or the instantiations of a class."""
+        """Find the calls of a function or property, or the instantiations of a class."""
         if level and guesses and unit not in self.recent_units:
             self.recent_units.append(unit)
-        return self._answer(_find_callers, (unit, guesses), deadline, level)
+        return self._run_query(_find_callers, (unit, guesses), deadline, level)
 
     def callees(self, unit: UnitId, level: int = 1, *, deadline: float | None = None) -> EdgeList:
-        """The calls in a unit and in its lambdas."""
-        return self._answer(_find_unit_calls, (unit,), deadline, level)
+        """Find the calls in a symbol and in its lambdas."""
+        return self._run_query(_find_unit_calls, (unit,), deadline, level)
 
     def calls_in(self, path: str, level: int = 1, *, deadline: float | None = None) -> EdgeList:
-        """The calls in all units of a file."""
-        return self._answer(_find_file_calls, (path,), deadline, level)
+        """Find the calls in all symbols of a file."""
+        return self._run_query(_find_file_calls, (path,), deadline, level)
 
     def references(self, unit: UnitId, *, guesses: bool = True, deadline: float | None = None) -> EdgeList:
-        """The places that name a unit, calls included; for a file, its importers."""
+        """Find the references to a symbol, including calls. For a file, find its importers."""
         if unit.ordinal == MODULE_UNIT:
             return self.importers(unit.path, deadline=deadline)
-        return self._answer(_find_references, (unit, guesses), deadline)
+        return self._run_query(_find_references, (unit, guesses), deadline)
 
     def bases(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
-        """Edges from a class to its direct bases and interfaces."""
-        return self._answer(_ask_of_definition, (unit, hierarchy.find_base_edges), deadline)
+        """Find the edges from a class to its direct bases and interfaces."""
+        return self._run_query(_query_definition, (unit, hierarchy.find_base_edges), deadline)
 
     def subclasses(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
-        """Edges to a class or interface from its direct subtypes."""
-        return self._answer(_ask_of_definition, (unit, hierarchy.find_subclass_edges), deadline)
+        """Find the edges to a class or interface from its direct subtypes."""
+        return self._run_query(_query_definition, (unit, hierarchy.find_subclass_edges), deadline)
 
     def overrides(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
-        """Edges from a method to those that it overrides, at any depth."""
-        return self._answer(_ask_of_definition, (unit, hierarchy.find_override_edges), deadline)
+        """Find the edges from a method to those that it overrides, at any depth."""
+        return self._run_query(_query_definition, (unit, hierarchy.find_override_edges), deadline)
 
     def overriders(self, unit: UnitId, *, deadline: float | None = None) -> EdgeList:
-        """Edges to a method from those that override it, at any depth."""
-        return self._answer(_ask_of_definition, (unit, hierarchy.find_overrider_edges), deadline)
+        """Find the edges to a method from those that override it, at any depth."""
+        return self._run_query(_query_definition, (unit, hierarchy.find_overrider_edges), deadline)
 
     def imports(self, path: str, *, deadline: float | None = None) -> EdgeList:
-        """Edges to the files and outside modules on which a file depends."""
-        return self._answer(find_import_edges, (path,), deadline)
+        """Find the edges to the files and external modules that a file depends on."""
+        return self._run_query(find_import_edges, (path,), deadline)
 
     def importers(self, path: str, *, deadline: float | None = None) -> EdgeList:
-        """Edges from the files that depend on a file."""
-        return self._answer(find_importer_edges, (path,), deadline)
+        """Find the edges from the files that depend on a file."""
+        return self._run_query(find_importer_edges, (path,), deadline)
 
     def qualified_name(self, unit: UnitId) -> str:
-        """A unit's name in the call graph: `shop.cart.Cart.total`."""
+        """Return a symbol's name in the call graph, such as `shop.cart.Cart.total`."""
         form = self._solver.form(unit.path)
         name = form.unit(unit.ordinal).qualified_name if unit.ordinal < form.unit_count else ""
         return join_names(self._solver.rules(unit.path).module_name(unit.path), name)
@@ -107,7 +107,7 @@ class Resolver:
         deadline: float | None = None,
         check_cancelled: Callable[[], None] = lambda: None,
     ) -> CallGraph:
-        """Every caller with its callees. What a class body calls counts for the function or file around it."""
+        """Map every caller to its callees. Calls in a class body count for the enclosing function or file."""
         calls: dict[str, list[str]] = {}
         counts: Counter[Certainty] = Counter()
         partial = False
@@ -117,22 +117,22 @@ class Resolver:
             check_cancelled()
             if partial := deadline is not None and time.monotonic() >= deadline:
                 break
-            found = self._answer(_find_graph_calls, (path, possible), deadline, choose_graph_level(len(paths)))
-            counts.update(edge.certainty for edge in found.edges)
-            for edge in found.edges:
-                # Overloads share their name, so the graph need not know which of them is meant.
+            edge_list = self._run_query(_find_graph_calls, (path, possible), deadline, choose_graph_level(len(paths)))
+            counts.update(edge.certainty for edge in edge_list.edges)
+            for edge in edge_list.edges:
+                # Overloads share a name, so the graph does not need to distinguish them.
                 if edge.certainty != "possible" or edge.kind == "overload" or (possible and edge.target):
                     callee = name_unit(edge.target) if edge.target else sys.intern(edge.name)
                     calls.setdefault(name_unit(_find_running_unit(self._solver, edge.source)), []).append(callee)
-            if partial := found.partial:
+            if partial := edge_list.partial:
                 break
         return CallGraph({caller: sorted(set(calls[caller])) for caller in sorted(calls)}, counts, partial)
 
     def keep_only_answers(self) -> None:
-        """Empty the cache that all resolvers share, except for this one's newest answers."""
+        """Empty the cache that all resolvers share, except for this resolver's newest results."""
         self._solver.cache.clear(spared=self._solver.table)
 
-    def _answer(
+    def _run_query(
         self,
         find: Callable[..., Iterable[CodeEdge]],
         arguments: tuple[Hashable, ...],
@@ -141,31 +141,33 @@ class Resolver:
     ) -> EdgeList:
         solver, key = self._solver, (find, level, arguments)
         with self._lock:
-            if (known := solver.table.answers.get(key)) is not None:
-                return EdgeList(known)
+            if (cached := solver.table.answers.get(key)) is not None:
+                return EdgeList(cached)
             solver.level, solver.deadline = level, deadline
-            found: list[CodeEdge] = []
+            collected: list[CodeEdge] = []
             try:
-                found.extend(find(solver, *arguments))
+                collected.extend(find(solver, *arguments))
             except ResolutionTimeout:
-                return EdgeList(_order_edges(found), partial=True)
-            edges = _order_edges(found)
+                return EdgeList(_order_edges(collected), partial=True)
+            edges = _order_edges(collected)
             solver.table.put_answer(key, edges)
             solver.trim_memos()
             return EdgeList(edges)
 
 
 def choose_graph_level(source_files: int) -> int:
-    """The level for the graph of a whole tree. In a large tree the higher levels cost several times as much."""
+    """Choose the solver level for a whole-tree graph. In a large tree, higher levels cost several times as much."""
     return GRAPH_LEVEL if source_files <= DEEP_GRAPH_FILES_MAX else int(source_files <= FOLLOWING_GRAPH_FILES_MAX)
 
 
 def _order_edges(edges: list[CodeEdge]) -> tuple[CodeEdge, ...]:
-    """Sort edges, and keep the surest of those that join the same line and target."""
-    surest: dict[tuple[str, int, int, UnitId, str], CodeEdge] = {}
+    """Sort edges, keeping only the most certain one for each line and target."""
+    most_certain: dict[tuple[str, int, int, UnitId, str], CodeEdge] = {}
     for edge in sorted(edges, key=lambda edge: (CERTAINTIES.index(edge.certainty), edge.kind)):
-        surest.setdefault((edge.source.path, edge.line, edge.source.ordinal, edge.target or _NO_UNIT, edge.name), edge)
-    return tuple(surest[key] for key in sorted(surest))
+        most_certain.setdefault(
+            (edge.source.path, edge.line, edge.source.ordinal, edge.target or _NO_UNIT, edge.name), edge
+        )
+    return tuple(most_certain[key] for key in sorted(most_certain))
 
 
 def _find_scope(solver: Solver, unit: UnitId) -> int | None:
@@ -193,7 +195,7 @@ def _find_running_unit(solver: Solver, unit: UnitId) -> UnitId:
     return UnitId(unit.path, scope.unit)
 
 
-def _ask_of_definition(
+def _query_definition(
     solver: Solver, unit: UnitId, find: Callable[[Solver, Definition], Iterator[CodeEdge]]
 ) -> Iterable[CodeEdge]:
     definition = _find_definition(solver, unit)
@@ -203,7 +205,7 @@ def _ask_of_definition(
 def _find_callers(solver: Solver, unit: UnitId, guesses: bool) -> Iterable[CodeEdge]:
     if definition := _find_definition(solver, unit):
         return find_caller_edges(solver, definition, guesses)
-    # A variable may hold a function, and then the calls that name it are its callers.
+    # A variable may hold a function, in which case the calls of the variable are its callers.
     return find_variable_calls(solver, unit) if MODULE_UNIT < unit.ordinal < solver.form(unit.path).unit_count else ()
 
 
@@ -223,7 +225,7 @@ def _find_file_calls(solver: Solver, path: str) -> Iterable[CodeEdge]:
 
 
 def _find_graph_calls(solver: Solver, path: str, possible: bool) -> Iterable[CodeEdge]:
-    """The surest edge from each unit of a file to each of its callees."""
+    """Find the most certain edge from each symbol in a file to each of its callees."""
     edges = find_callee_edges(solver, path, 0, nested=True, possible=possible)
     ordered = sorted((edge for edge in edges if edge.kind in _GRAPH_KINDS), key=_rank_edge, reverse=True)
     return {(edge.source, edge.target, edge.name): edge for edge in ordered}.values()

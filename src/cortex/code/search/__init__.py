@@ -1,1 +1,1 @@
-"""Search in code: by words, by meaning, by syntax pattern, and for similar units."""
+"""Code search: full-text, semantic, by syntax pattern, and for similar symbols."""

@@ -1,4 +1,4 @@
-"""The handlers of the jobs of search."""
+"""Handlers of the search jobs."""
 
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
 
 def run_search(ctx: JobContext, job: RunCodeSearch) -> CodeAnswer:
-    """Search the job's tree."""
 
     def answer(inquiry: Inquiry, question: RunCodeSearch) -> CodeAnswer:
         if question.search.mode in SYNTAX_MODES:
@@ -27,7 +26,7 @@ def run_search(ctx: JobContext, job: RunCodeSearch) -> CodeAnswer:
 
 
 def exchange_vectors(ctx: JobContext, job: ExchangeVectors) -> CodeAnswer:
-    """Take vectors from the process that has the embedder, and give it texts."""
+    """Store vectors from the process that runs the embedder, and return the next texts to embed."""
 
     def answer(inquiry: Inquiry, question: ExchangeVectors) -> CodeAnswer:
         with _use_searcher(ctx, inquiry) as searcher:
@@ -37,7 +36,7 @@ def exchange_vectors(ctx: JobContext, job: ExchangeVectors) -> CodeAnswer:
 
 
 def _use_searcher(ctx: JobContext, inquiry: Inquiry) -> AbstractContextManager["UnitSearcher"]:
-    from cortex.code.search.searcher import UnitSearcher  # NumPy: 12 MB that a worker without searches does not need
+    from cortex.code.search.searcher import UnitSearcher  # imported late, because NumPy takes 12 MB of memory
 
     return ctx.use((UnitSearcher, inquiry.view.db.filename), UnitSearcher)
 

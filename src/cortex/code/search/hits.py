@@ -1,4 +1,4 @@
-"""What all modes of search share: the filters, and units as results."""
+"""Filters and result construction, shared by all search modes."""
 
 import posixpath
 from fnmatch import fnmatchcase
@@ -16,7 +16,7 @@ _LINE_CHARS_MAX = 200
 
 
 class SearchFilter:
-    """The filters of a search. An empty set allows everything. Raises NotFound for a path that is not in the tree."""
+    """The filters of a search. An empty filter allows everything. Raises NotFound if the path is not in the tree."""
 
     def __init__(self, inquiry: Inquiry, search: FilteredSearch) -> None:
         self.languages = find_languages(search.language) if search.language else set()
@@ -26,13 +26,13 @@ class SearchFilter:
         self._globs: set[str] = set()
         if search.path and not view.has_file(self._path) and not view.has_folder(self._path):
             if not any(sign in search.path for sign in "*?["):
-                raise NotFound(f"there is no file or folder {search.path}", "give a path in the tree, or a glob")
+                raise NotFound(f"no such file or folder: {search.path}", "pass a path in the tree, or a glob")
             self._globs = {self._path, self._path.replace("**/", "")}
             if "/" not in search.path:
                 self._globs.add(posixpath.join(inquiry.folder, "*", search.path))
 
     def allows_file(self, path: str) -> bool:
-        """Whether a file has the wanted language and place."""
+        """Check whether a file passes the language and path filters."""
         if self.languages and self._view.language(path) not in self.languages:
             return False
         if self._globs:
@@ -41,7 +41,6 @@ class SearchFilter:
 
 
 def make_hit(inquiry: Inquiry, unit_id: UnitId, score: float) -> CodeHit:
-    """A unit as a result."""
     unit = inquiry.get_unit(unit_id)
     return CodeHit(
         **asdict(inquiry.locate(unit_id)),

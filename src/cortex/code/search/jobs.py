@@ -1,4 +1,4 @@
-"""The requests, jobs and results of search. Clients import this module, so it imports nothing heavy."""
+"""Requests, jobs and results for search. Clients import this module, so it must not import anything slow."""
 
 import re
 from typing import Annotated, ClassVar, Literal, TypeAlias
@@ -21,7 +21,7 @@ SYNTAX_MODES = ("pattern", "tree-sitter")
 
 _Text = Annotated[str, Meta(min_length=1, max_length=QUERY_CHARS_MAX)]
 _LANGUAGE_ALIASES = {"c#": "csharp", "golang": "go"}
-# A hole of one letter, or one beside an operator or a bracket: "where is $HOME read" is a question.
+# A placeholder must be one letter or next to an operator or bracket, so "where is $HOME read" is not a pattern.
 _LOOKS_LIKE_PATTERN = re.compile(
     r"\$\$\$|\$[A-Z_]\b|[(\[{=] ?\$[A-Z_][A-Z\d_]*\b|\$[A-Z_][A-Z\d_]*(?:[(\[):]|\.\w| ?[=!<>+*&|])"
 )
@@ -29,7 +29,7 @@ _LOOKS_LIKE_TREE_QUERY = re.compile(r"\s*[(\[].*[\s)]@\w", re.DOTALL)
 
 
 class CodeHit(UnitLocation, frozen=True, kw_only=True):
-    """A unit that a search found. For a pattern, the lines and `code` are those of the match inside the unit."""
+    """A symbol that a search found. For a pattern, the lines and `code` are those of the match inside the symbol."""
 
     language: str
     score: float
@@ -40,7 +40,7 @@ class CodeHit(UnitLocation, frozen=True, kw_only=True):
 
 
 class VectorCoverage(Struct, frozen=True):
-    """How many of the distinct unit descriptions of a tree have a vector."""
+    """The number of a tree's distinct symbol descriptions that have a vector."""
 
     model: str
     embedded: int
@@ -52,7 +52,7 @@ class VectorCoverage(Struct, frozen=True):
 
 
 class CodeHits(CodeAnswer, frozen=True, kw_only=True):
-    """The results of a search, best first. `mode` is how they were found; `vectors` is None if none were used."""
+    """Search results, best first. `mode` is the mode that was used, and `vectors` is None if none were used."""
 
     mode: SearchMode
     results: list[CodeHit]
@@ -69,32 +69,32 @@ class EmbeddedTree(Struct, frozen=True, kw_only=True):
 
 
 class FilteredSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
-    """The fields of every search."""
+    """The fields common to all searches."""
 
     language: Annotated[_Text, Meta(description="Only this language, such as python.")] | None = None
-    kind: Annotated[_Text, Meta(description="Only these kinds of unit, such as function,method.")] | None = None
+    kind: Annotated[_Text, Meta(description="Only these symbol kinds, such as function,method.")] | None = None
     path: Annotated[_Text, Meta(description="Only this file, folder or glob.")] | None = None
-    limit: Annotated[int, Meta(description="The most results.", ge=1, le=RESULTS_MAX)] = RESULTS_DEFAULT
+    limit: Annotated[int, Meta(description="Maximum number of results.", ge=1, le=RESULTS_MAX)] = RESULTS_DEFAULT
     wait: Annotated[bool, Meta(description="Embed the whole tree first.")] = False
 
     def check(self) -> None:
         if self.language is not None and not find_languages(self.language):
-            raise Invalid(f"there is no language {self.language[:100]!r}", f"choose from {', '.join(LANGUAGES)}")
+            raise Invalid(f"unknown language {self.language[:100]!r}", f"choose from {', '.join(LANGUAGES)}")
 
 
 class SearchCode(FilteredSearch, frozen=True, kw_only=True):
     """A search of any mode."""
 
-    query: Annotated[_Text, Meta(description="Words, a name, or code with holes: $X is one node, $$$ any number.")]
-    mode: Annotated[SearchMode, Meta(description="similar: units like the one that the query names.")] = "auto"
+    query: Annotated[_Text, Meta(description="Words, a name, or a code pattern: $X matches one node, $$$ any number.")]
+    mode: Annotated[SearchMode, Meta(description="Use 'similar' to find symbols like the one named.")] = "auto"
 
     def check(self) -> None:
         FilteredSearch.check(self)
         if self.query.isspace():
-            raise Invalid("the query is blank", "give words, a name or a pattern")
+            raise Invalid("the query is blank", "pass words, a name or a pattern")
 
     def choose_mode(self) -> SearchMode:
-        """The mode, with `auto` decided by the form of the query."""
+        """Return the search mode, resolving `auto` from the query's syntax."""
         if self.mode != "auto":
             return self.mode
         if _LOOKS_LIKE_TREE_QUERY.match(self.query):
@@ -103,23 +103,23 @@ class SearchCode(FilteredSearch, frozen=True, kw_only=True):
 
 
 class SearchSemantic(FilteredSearch, frozen=True, kw_only=True):
-    """A search by words and meaning."""
+    """A combined full-text and semantic search."""
 
     query: Annotated[_Text, Meta(description="What the code does.")]
 
 
 class FindSimilarCode(FilteredSearch, frozen=True, kw_only=True):
-    """A search for units that resemble one."""
+    """A search for symbols similar to a named one."""
 
     name: UnitName
 
 
 class EmbedCode(TreeJob[EmbeddedTree], frozen=True, kw_only=True):
-    """Embed every unit of a tree that has no vector yet."""
+    """Embed every symbol in a tree that has no vector yet."""
 
 
 class VectorSpace(Struct, frozen=True):
-    """An embedder. Its vectors travel and are stored as one signed byte per dimension."""
+    """An embedding model and its dimension. Vectors are sent and stored as one signed byte per dimension."""
 
     model: str
     dimension: int
@@ -138,7 +138,7 @@ class TextBatch(CodeAnswer, frozen=True, kw_only=True):
 
 
 class ExchangeVectors(CodeQuestion[TextBatch], frozen=True, kw_only=True):
-    """Store vectors and get up to `limit` texts to embed next: with a `search`, only those that it needs most."""
+    """Store vectors and get up to `limit` texts to embed next. With `search`, get only those it needs most."""
 
     space: VectorSpace
     vectors: dict[int, bytes] = {}
@@ -147,19 +147,19 @@ class ExchangeVectors(CodeQuestion[TextBatch], frozen=True, kw_only=True):
 
 
 class RunCodeSearch(CodeQuestion[CodeHits], frozen=True, kw_only=True):
-    """Answer a search whose mode is decided. Without a `space`, no vectors are used."""
+    """Run a search whose mode is already chosen. Without a `space`, no vectors are used."""
 
     deadline_factor: ClassVar[int] = 3
 
     search: SearchCode
     space: VectorSpace | None = None
     query_vector: bytes | None = None
-    # For a query that the model reads as fragments: its vector may order the matches by words, but adds none.
+    # Set if the model splits the query into fragments. Its vector then only reorders the full-text matches.
     needs_words: bool = False
 
 
 def find_languages(name: str) -> set[str]:
-    """The languages that a name or a file suffix stands for; TypeScript includes TSX."""
+    """Find the languages for a name or a file suffix. TypeScript includes TSX."""
     name = _LANGUAGE_ALIASES.get(name.lower(), name.lower())
     language = name if name in LANGUAGES else detect_language(f"file.{name}")
     if language is None:

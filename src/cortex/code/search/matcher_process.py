@@ -1,4 +1,4 @@
-"""The process that matches one pattern or query against files. It can be killed: both may take exponential time."""
+"""The process that matches a pattern or query against files. It is killable, as matching can take exponential time."""
 
 import re
 import sys
@@ -34,12 +34,12 @@ class FileMatches(Struct, frozen=True):
 
 
 def serve() -> None:
-    """Answer orders on standard input until it is closed."""
-    answers = open_response_pipe()
+    """Handle requests from standard input until it is closed."""
+    responses = open_response_pipe()
     limit_memory(MEMORY_BYTES_MAX)
     while request := read_frame(sys.stdin.buffer):
         limit_time(FILE_SECONDS_MAX)
-        write_frame(answers, msgspec.msgpack.encode(match_file(msgspec.msgpack.decode(request, type=MatchOrder))))
+        write_frame(responses, msgspec.msgpack.encode(match_file(msgspec.msgpack.decode(request, type=MatchOrder))))
 
 
 def match_file(order: MatchOrder) -> FileMatches:
@@ -62,17 +62,17 @@ def _compile_query(mode: str, text: str, language: str) -> Callable[[Node, bytes
 
 
 def _run_query(query: Query, root: Node, _source: bytes) -> list[SyntaxMatch]:
-    """A match reaches from its first captured node to its last."""
-    found = {}
+    """Run a tree-sitter query. Each match spans from its first captured node to its last."""
+    matches = {}
     for _, captured in QueryCursor(query).matches(root, _refuse_predicate):
         captures: Captures = {name: (nodes[0].start_byte, nodes[-1].end_byte) for name, nodes in captured.items()}
         if spans := tuple(sorted(captures.values())):
-            found[spans] = SyntaxMatch(spans[0][0], max(end for _, end in spans), captures)
-    return [found[spans] for spans in sorted(found)]
+            matches[spans] = SyntaxMatch(spans[0][0], max(end for _, end in spans), captures)
+    return [matches[spans] for spans in sorted(matches)]
 
 
 def _refuse_predicate(predicate: str, *_arguments: object, **_named: object) -> bool:
-    """tree-sitter would take a predicate that it does not know as true."""
+    """Reject an unknown predicate, which tree-sitter would otherwise treat as true."""
     raise QueryError(f"Unknown predicate #{predicate}")
 
 

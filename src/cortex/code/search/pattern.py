@@ -1,7 +1,7 @@
-"""Code with holes, matched against syntax trees.
+"""Code patterns with placeholders ("holes"), matched against syntax trees.
 
-A fragment with holes is rarely valid in its language, so the pattern is never parsed. A node matches if its tokens
-spell the pattern's text, where `$X` stands for one node and `$$$` for a run of siblings.
+A fragment with placeholders is rarely valid code, so the pattern is never parsed. A node matches if its tokens equal
+the pattern's text, with `$X` matching one node and `$$$` a sequence of siblings.
 """
 
 import re
@@ -23,7 +23,7 @@ _STARTS_WITH_KEYWORD = re.compile(rb"\w+ ")
 _SAME_QUOTES = bytes.maketrans(b"'", b'"')
 _CLOSING_BRACKETS = {")", "]", "}"}
 _STRING_CONTENTS = ("_content", "_fragment")
-# What a pattern may leave out, by the type of the node or by its field in the parent.
+# The nodes that a pattern may omit, by node type or by field name in the parent.
 _OPTIONAL_TYPES = {
     *(";", "async", "->", "modifier", "modifiers", "visibility_modifier", "function_modifiers", "throws"),
     *("type_annotation", "type_parameters", "else", "else_clause", "elif_clause", "finally_clause"),
@@ -31,7 +31,7 @@ _OPTIONAL_TYPES = {
 }
 _OPTIONAL_FIELDS = ("return_type", "result", "alternative", "cause")
 _BODY_FIELDS = ("body", "consequence")
-# Spelled like code that they are not.
+# Nodes that can look like other code, such as a prototype that looks like a call.
 _NEVER_MATCHED = ("function_declarator", *_STRING_CONTENTS)
 _STATEMENT_LISTS = re.compile(r"block|body|statements|statement_list|compound_statement|module|program|_file|_unit")
 
@@ -39,7 +39,7 @@ Captures: TypeAlias = dict[str, tuple[int, int]]
 
 
 class SyntaxMatch(NamedTuple):
-    """The bytes of a match, and those of each named hole or capture."""
+    """The byte range of a match, and of each named placeholder or capture."""
 
     start: int
     end: int
@@ -47,7 +47,7 @@ class SyntaxMatch(NamedTuple):
 
 
 class _Cursor(NamedTuple):
-    """The next node to match is `siblings[place]`; `outer` continues after the last of them."""
+    """A position in the tree. The next node is `siblings[place]`, and `outer` continues after the last sibling."""
 
     siblings: Sequence[Node]
     place: int = 0
@@ -65,7 +65,7 @@ class _State(NamedTuple):
 
 
 class CodePattern:
-    """A checked pattern. Every match contains all of its `words`, which include operators."""
+    """A validated pattern. Every match contains all of its `words`, which include operators."""
 
     def __init__(self, pattern: str) -> None:
         text = pattern.strip().removesuffix(";").rstrip().encode()
@@ -77,9 +77,9 @@ class CodePattern:
         self._may_omit_body = _STARTS_WITH_KEYWORD.match(text) is not None
 
     def find_matches(self, root: Node, source: bytes) -> list[SyntaxMatch]:
-        """The matches in a file, in order. A statement and the expression in it are one match."""
+        """Find the matches in a file, in order. A statement and the expression in it count as one match."""
         source = source.translate(_SAME_QUOTES)
-        found, parents = {}, [root]
+        matches, parents = {}, [root]
         while parents:
             parent = parents.pop()
             children = parent.children
@@ -91,18 +91,18 @@ class CodePattern:
                 if not (has_words or is_list) or not self._may_start_at(node, source):
                     continue
                 if match := self._match_nodes(_Cursor(children, place) if is_list else _Cursor([node]), source):
-                    found[match.start, len(source[match.start : match.end].rstrip(b"; \n"))] = match
-        return [found[key] for key in sorted(found)]
+                    matches[match.start, len(source[match.start : match.end].rstrip(b"; \n"))] = match
+        return [matches[key] for key in sorted(matches)]
 
     def _may_start_at(self, node: Node, source: bytes) -> bool:
         if not node.is_named or node.is_extra or not source.startswith(self._prefix, node.start_byte):
             return False
-        # In a list without brackets, `return $X` could take the next statement for its value.
+        # In a statement list without brackets, `return $X` could match the next statement as its value.
         is_bare_list = _STATEMENT_LISTS.search(node.type) and node.child_count and node.children[0].is_named
         return not is_bare_list and not node.type.endswith(_NEVER_MATCHED)
 
     def _match_nodes(self, first: _Cursor, source: bytes) -> SyntaxMatch | None:
-        """Match one or more whole nodes from `first` on, by a depth-first search over the ways to fill the holes."""
+        """Match one or more complete nodes from `first`, trying the ways to fill the placeholders depth-first."""
         alternatives: list[Iterator[_State]] = [iter([_State(0, first, {})])]
         while alternatives:
             state = next(alternatives[-1], None)
@@ -124,7 +124,7 @@ class CodePattern:
             return
         node = cursor.siblings[cursor.place]
         if offset < len(self._text) and not _is_token(node, source):
-            # A run is tried on the outermost level only, unless a statement list is wrapped in a node of its own.
+            # `$$$` is tried only at the outermost level, unless a statement list is wrapped in its own node.
             if not hole or not _is_run(hole) or state.offset == 0 or _STATEMENT_LISTS.search(node.type):
                 yield state._replace(cursor=_Cursor(node.children, 0, cursor.advance()))
         elif not hole and (end := self._match_token(node, state.offset, source)) is not None:
@@ -146,7 +146,7 @@ class CodePattern:
                 yield _State(following + 1, cursor, captures)
 
     def _match_token(self, node: Node, offset: int, source: bytes) -> int | None:
-        """The offset after the token, if the pattern continues with it. Spaces count only inside a string."""
+        """Return the offset after the token if the pattern continues with it. Spaces matter only inside strings."""
         token = source[node.start_byte : node.end_byte]
         is_string = node.type.endswith(_STRING_CONTENTS)
         if not is_string:
@@ -168,7 +168,7 @@ class CodePattern:
         return field in _OPTIONAL_FIELDS or (is_body and is_at_end and self._may_omit_body)
 
     def _is_spare_separator(self, offset: int, node: Node) -> bool:
-        """Whether the pattern has a semicolon, or a comma before the end of a list, that the code need not have."""
+        """Check whether the pattern has a semicolon or trailing comma here that the code may omit."""
         separator = self._text[offset : offset + 1]
         return (separator == b";" and node.type != ";") or (separator == b"," and node.type in _CLOSING_BRACKETS)
 
@@ -179,12 +179,12 @@ class CodePattern:
 
 
 def _list_fillings(cursor: _Cursor | None, *, is_run: bool) -> Iterator[tuple[int, int, _Cursor | None]]:
-    """The bytes that a hole can stand for, shortest first, each with the cursor after them."""
+    """Yield the byte ranges that a placeholder can match, shortest first, each with the cursor after it."""
     if is_run:
         yield 0, 0, cursor
     if cursor is None or (first := cursor.siblings[cursor.place]).is_extra:
         return
-    # The arguments of a macro are bare tokens, so a run may start with one, but only after a separator.
+    # Macro arguments are bare tokens, so `$$$` may start with a bare token, but only after a separator.
     follows_separator = cursor.place > 0 and cursor.siblings[cursor.place - 1].type in ("(", "[", "{", ",")
     if not first.is_named and not (is_run and follows_separator):
         return
@@ -200,7 +200,7 @@ def _is_run(hole: re.Match[bytes]) -> bool:
 
 
 def _is_token(node: Node, source: bytes) -> bool:
-    """Whether a node is compared as a whole: a leaf, or a literal with text that none of its children covers."""
+    """Check whether a node is compared as one token: a leaf, or a literal with text that no child covers."""
     if node.child_count == 0:
         return True
     if not node.type.endswith((*_STRING_CONTENTS, "_literal", "_value", "comment")):
@@ -215,14 +215,14 @@ def _drop_spaces(code: bytes) -> bytes:
 
 def _check_pattern(text: bytes) -> None:
     if not _HOLE.sub(b"", text).strip(b" \t\n,;"):
-        raise Invalid("the pattern has nothing but holes", "add code around them, as in `open($PATH, $$$)`")
+        raise Invalid("the pattern contains only placeholders", "add code around them, as in `open($PATH, $$$)`")
     if any(hole.start() and _WORD.match(text, hole.start() - 1) for hole in _HOLE.finditer(text)):
-        raise Invalid("a hole cannot be part of a name", "use a tree-sitter query with #match? for that")
+        raise Invalid("a placeholder cannot be part of a name", "use a tree-sitter query with #match? for that")
     if re.search(rb"\$\$\$[a-z]", text):
-        raise Invalid("the name of a hole is written in capitals", "as in `$$$ARGS`")
+        raise Invalid("placeholder names must be uppercase", "write them like `$$$ARGS`")
     code = _STRING.sub(b"", text)
     for opening, closing in (b"()", b"[]", b"{}"):
         if code.count(opening) != code.count(closing):
             raise Invalid(
-                f"the pattern has unbalanced {chr(opening)}{chr(closing)}", "write `$$$` for what is left out"
+                f"the pattern has unbalanced {chr(opening)}{chr(closing)}", "use `$$$` for the code that you omit"
             )

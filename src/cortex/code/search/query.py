@@ -1,4 +1,4 @@
-"""A query in words: its weighted terms, the text to embed, and what it says about the wanted code."""
+"""Parsing of a natural-language query into weighted terms, the text to embed and the requested languages."""
 
 import re
 from collections import Counter
@@ -10,9 +10,9 @@ from cortex.code.search.jobs import find_languages
 from cortex.retrieval.index.full_text import STOP_WORDS
 
 TERMS_MAX = 64
-# Words such as `to`, `is` and `not` mean little in a sentence, but they do tell `to_json` from `from_json`.
+# Words such as `to`, `is` and `not` mean little in a sentence, but they distinguish `to_json` from `from_json`.
 WEAK_WORD_WEIGHT = 0.3
-# Two neighbours may be one identifier: `is dir` finds `isdir`.
+# Two adjacent words may be one identifier: `is dir` finds `isdir`.
 JOINED_WORDS_WEIGHT = 0.3
 
 _QUESTION_WORDS = frozenset({"a", "an", "do", "does", "how", "i", "my", "the", "we", "what", "where", "you", "your"})
@@ -26,7 +26,7 @@ _TOPIC_WORDS_MIN = 2
 
 
 class WordQuery(NamedTuple):
-    """`languages` are those that the query asks for by name; `text` is the query without these names."""
+    """A parsed query. `languages` are those that it names, and `text` is the query without those names."""
 
     text: str
     weights: dict[str, float]
@@ -34,7 +34,10 @@ class WordQuery(NamedTuple):
 
 
 def parse_query(query: str, files_by_language: Counter[str]) -> WordQuery:
-    """In a tree of Python, "read a file in python" is about reading a file; elsewhere it is about Python too."""
+    """Parse a query. A language name, as in "read a file in python", is a preference if the tree uses that language.
+
+    Otherwise it is an ordinary search term.
+    """
     text, languages = query, set()
     weights: dict[str, float] = {}
     for mention in _LANGUAGE_NAME.finditer(query):

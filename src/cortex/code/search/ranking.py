@@ -1,4 +1,4 @@
-"""Ranking the units of a tree for a query: an exact name first, then by words and meaning."""
+"""Ranking of symbols for a query: exact name matches first, then by full-text and semantic score."""
 
 import re
 
@@ -14,16 +14,16 @@ from cortex.code.units import VARIABLE_KINDS
 
 WORDS_SHARE = 0.4
 MEANING_SHARE = 0.6
-# A cosine up to this is worth nothing, and the best of a search is worth 1 if it reaches the second value.
+# A cosine up to UNRELATED_COSINE scores 0. A search's best cosine scores 1 if it reaches CLOSE_COSINE.
 UNRELATED_COSINE = 0.15
 CLOSE_COSINE = 0.4
-# Likewise for words: where even the best unit has few of the query's words, meaning decides.
+# The best full-text match scores 1 only if it reaches this value. Weaker matches let the semantic score dominate.
 CLOSE_WORDS = 0.6
-# A unit without a vector is taken to match by meaning this well, relative to its match by words.
+# The semantic score assumed for a symbol without a vector, relative to its full-text score.
 ASSUMED_MEANING = 0.6
-# The factor for each way in which a unit is less likely to be what was meant: a test, a document, a variable.
+# The score factor for each reason why a symbol is less likely to be wanted: it is a test, document or variable.
 SIDE_FACTOR = 0.8
-# How many units get their cosine computed, beyond the limit of the search.
+# The number of symbols whose exact cosine is computed, in addition to the search's limit.
 NEAREST_CANDIDATES = 1_000
 WORD_CANDIDATES = 500
 
@@ -33,7 +33,7 @@ _NAME_SEPARATOR = re.compile(r"::|[.#/]")
 
 
 def weigh_units(table: UnitTable, query: WordQuery) -> Scores:
-    """For each unit, the factor on its score."""
+    """Return the factor to apply to each symbol's score."""
     languages = query.languages or _PROGRAMMING_LANGUAGES
     weights = np.ones(table.size, np.float32)
     weights[table.mark_files(lambda file: file.language not in languages)] *= SIDE_FACTOR
@@ -44,14 +44,14 @@ def weigh_units(table: UnitTable, query: WordQuery) -> Scores:
 
 
 def score_words(table: UnitTable, query: WordQuery, allowed: Mask) -> Scores:
-    """The match by words, from 0 to 1."""
+    """Return each symbol's full-text score, from 0 to 1."""
     scores: Scores = table.score_words(query.weights, with_paths=True) * allowed
     scores /= scores.max(initial=CLOSE_WORDS)
     return scores
 
 
 def score_meaning(vectors: TreeVectors, vector: bytes, words: Scores, allowed: Mask, limit: int) -> Scores:
-    """The match by meaning, from 0 to 1, of the nearest units and of those with the best `words`."""
+    """Return the semantic score, from 0 to 1, of the nearest symbols and of the best full-text matches."""
     nearest = vectors.find_nearest(vector, allowed, NEAREST_CANDIDATES + limit)
     candidates = np.union1d(nearest, pick_best(words, WORD_CANDIDATES + limit))
     cosines = vectors.measure_cosines(vector, candidates)
@@ -63,7 +63,7 @@ def score_meaning(vectors: TreeVectors, vector: bytes, words: Scores, allowed: M
 
 
 def mark_exact_names(inquiry: Inquiry, table: UnitTable, query: str) -> Mask:
-    """The units that the query names, as `total`, `Cart.total` or `shop.cart.total` do."""
+    """Mark the symbols that the query names exactly, as in `total`, `Cart.total` or `shop.cart.total`."""
     *qualifiers, name = _NAME_SEPARATOR.split(query.strip().strip("`").removesuffix("()"))
     named = np.zeros(table.size, np.bool_)
     for unit in inquiry.find_named(name) if name else ():

@@ -1,4 +1,4 @@
-"""The ranked searches of one workspace, and the arrays that they keep in the worker between jobs."""
+"""Ranked search in one workspace, with arrays that the worker caches between jobs."""
 
 from collections.abc import Iterator
 from functools import lru_cache
@@ -26,7 +26,7 @@ NEWEST_FILES = 5
 
 
 class UnitSearcher(Resident):
-    """Holds the arrays of the tree that was searched last, so that more worktrees take no more memory."""
+    """A searcher that caches arrays only for the last searched tree, so that more worktrees need no more memory."""
 
     def __init__(self) -> None:
         self._table: UnitTable | None = None
@@ -38,12 +38,12 @@ class UnitSearcher(Resident):
         self._table = self._vectors = None
 
     def rank_units(self, inquiry: Inquiry, job: RunCodeSearch) -> CodeHits:
-        """Answer a search by words, meaning or similarity."""
+        """Run a full-text, semantic or similarity search."""
         search, wanted, table = job.search, SearchFilter(inquiry, job.search), self._load_table(inquiry.view)
         vectors = self._load_vectors(inquiry.view, job.space) if job.space else None
         allowed = _mark_allowed(table, wanted)
         if table.size and not allowed.any():
-            inquiry.notes.append("No unit of this tree has that language, kind and path.")
+            inquiry.notes.append("No symbol in this tree matches the language, kind and path filters.")
         if search.mode == "similar":
             similar = SimilarUnits(inquiry, table, search.query, allowed)
             ranked = _list_ranked(table, similar.score_units(vectors, search.limit), table.size)
@@ -76,7 +76,7 @@ class UnitSearcher(Resident):
     def _load_table(self, view: IndexedTree) -> UnitTable:
         if (generation := search_rows.read_generation(view.db)) != self._generation:
             self.trim()
-        # Any change of the tree empties its memo, and this marker with it.
+        # Any change to the tree clears its memo, which removes this marker.
         state = view.memo.setdefault(UnitSearcher, object())
         if self._table is None or state is not self._tree_state:
             self._table = UnitTable(view, self._table)
@@ -122,7 +122,7 @@ def _list_ranked(table: UnitTable, scores: Scores, count: int) -> Iterator[tuple
 
 
 def _pick_urgent(inquiry: Inquiry, vectors: TreeVectors, search: SearchCode, count: int) -> Positions:
-    """The units without a vector that a search needs most: its best by words, and those of files just edited."""
+    """Pick the symbols to embed first for a search: its best full-text matches, and those in recently edited files."""
     table, pending = vectors.table, vectors.mark_pending()
     allowed = _mark_allowed(table, SearchFilter(inquiry, search))
     if search.mode == "similar":

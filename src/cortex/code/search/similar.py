@@ -1,4 +1,4 @@
-"""Units that resemble a given one. The index supplies candidates, which are then compared by their source."""
+"""The search for similar symbols. The index supplies candidates, which are then compared by their source."""
 
 import math
 import re
@@ -20,7 +20,7 @@ from cortex.errors import Invalid
 
 T = TypeVar("T", bound=Hashable)
 
-# By words, by shape and by meaning each, beyond the limit of the search.
+# The number of candidates from each source (terms, shape, vectors), in addition to the search's limit.
 CANDIDATES = 30
 SEARCHED_TERMS_MAX = 40
 COMPARED_CHARS_MAX = 20_000
@@ -39,14 +39,14 @@ _KEYWORD = re.compile(
 
 
 class _Fingerprint(NamedTuple):
-    """The terms of some code, and its runs of tokens with all names and literals made alike."""
+    """The terms of some code, and its token sequences with all names and literals replaced by one token."""
 
     terms: Counter[str]
     runs: Counter[tuple[str, ...]]
 
 
 class SimilarUnits:
-    """The search for units like the one that `name` stands for."""
+    """A search for symbols similar to the one called `name`."""
 
     def __init__(self, inquiry: Inquiry, table: UnitTable, name: str, allowed: Mask) -> None:
         self._inquiry, self._table = inquiry, table
@@ -59,9 +59,9 @@ class SimilarUnits:
         self._allowed = allowed & np.isin(table.kinds, list(map(encode_kind, family)))
 
     def list_candidates(self, limit: int) -> Positions:
-        """The units that share the most words with the subject, and those that share the most of its shape."""
+        """List the symbols that share the most terms with the subject, and those closest to it in shape."""
         counts = self._fingerprint.terms
-        # Long terms tend to be rare, and rare ones are both telling and quick to look up.
+        # Long terms tend to be rare, and rare terms are both distinctive and fast to look up.
         terms = sorted(counts, key=lambda term: -len(term) * math.sqrt(counts[term]))[:SEARCHED_TERMS_MAX]
         words, shape = (
             self._table.score_words(dict.fromkeys(searched, 1.0), with_paths=False) * self._allowed
@@ -70,7 +70,7 @@ class SimilarUnits:
         return np.union1d(pick_best(words, CANDIDATES + limit), pick_best(shape, CANDIDATES + limit))
 
     def score_units(self, vectors: TreeVectors | None, limit: int) -> Scores:
-        """The resemblance of each unit, from 0 to 1 for a copy."""
+        """Return each symbol's similarity, from 0 to 1. An exact copy scores 1."""
         candidates = self.list_candidates(limit)
         cosines = np.full(self._table.size, np.nan, np.float32)
         if vectors and (vector := vectors.read_vector(self.position)):
@@ -87,7 +87,7 @@ class SimilarUnits:
         return scores
 
     def overlaps(self, unit_id: UnitId) -> bool:
-        """Whether a unit is the subject, inside it or around it."""
+        """Check whether a symbol is the subject, is inside it or contains it."""
         subject, unit = self._inquiry.get_unit(self.subject), self._inquiry.get_unit(unit_id)
         is_same_file = unit_id.path == self.subject.path
         return is_same_file and unit.start_byte < subject.end_byte and subject.start_byte < unit.end_byte
@@ -98,11 +98,13 @@ class SimilarUnits:
 
 
 def _find_subject(inquiry: Inquiry, name: str) -> UnitId:
-    """Of several definitions at one address, such as overloads, the longest is taken."""
+    """Find the symbol to compare with. If several share an address, such as overloads, use the longest."""
     places = {unit: inquiry.locate(unit) for unit in find_units(inquiry, name)}
     addresses = list(dict.fromkeys(place.address for place in places.values()))
     if len(addresses) > 1:
-        raise Invalid(f"{name} stands for {len(addresses):,} units", f"name one: {join_some(addresses)}")
+        raise Invalid(
+            f"ambiguous name: {name} matches {len(addresses):,} symbols", f"use one of {join_some(addresses)}"
+        )
     subject = max(places, key=lambda unit: places[unit].end_line - places[unit].line)
     if subject.path not in inquiry.view.sources:
         raise Invalid(f"{subject.path} is not indexed", "name a function or class")
@@ -120,5 +122,5 @@ def _take_fingerprint(code: str) -> _Fingerprint:
 
 
 def _measure_overlap(first: Counter[T], second: Counter[T]) -> float:
-    """The Dice coefficient."""
+    """Return the Dice coefficient of two multisets."""
     return 2 * (first & second).total() / max(first.total() + second.total(), 1)

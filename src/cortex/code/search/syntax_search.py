@@ -41,15 +41,15 @@ class _Matcher:
         self._thread = ThreadPoolExecutor(1, "cortex-match")
 
     def match(self, language: str, source: bytes) -> FileMatches | None:
-        """None if the deadline passed or the process ended over this file."""
+        """Match one file. Return None if the deadline passed or the process died."""
         self._process = self._process or ChildProcess("cortex.code.search.matcher_process")
         order = MatchOrder(self._search.mode, self._search.query, language, source)
-        answer = self._thread.submit(self._process.ask, msgspec.msgpack.encode(order))
-        while not wait([answer], _POLL_SECONDS).done:
+        response = self._thread.submit(self._process.ask, msgspec.msgpack.encode(order))
+        while not wait([response], _POLL_SECONDS).done:
             if self._inquiry.is_overdue():
                 break
-        if answer.done() and answer.result():
-            return msgspec.msgpack.decode(answer.result(), type=FileMatches)
+        if response.done() and response.result():
+            return msgspec.msgpack.decode(response.result(), type=FileMatches)
         self._end_process()
         return None
 
@@ -64,7 +64,7 @@ class _Matcher:
 
 
 def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
-    """The first matches, in the order of paths and lines. Data and documents are searched only if a filter asks."""
+    """Find the first matches by path and line. Data and documentation files are searched only on request."""
     wanted, view = SearchFilter(inquiry, search), inquiry.view
     words = CodePattern(search.query).words if search.mode == "pattern" else _list_required_words(search.query)
     files = {path: view.language(path) or "" for path in sorted(view.sources) if wanted.allows_file(path)}
@@ -80,12 +80,12 @@ def search_syntax(inquiry: Inquiry, search: SearchCode) -> CodeHits:
         results = list(islice((hit for hit in hits if not wanted.kinds or hit.kind in wanted.kinds), search.limit + 1))
     inquiry.check_files(paths)
     if len(results) > search.limit:
-        inquiry.notes.append("There are more matches: raise the limit or ask more narrowly.")
+        inquiry.notes.append("There are more matches: raise the limit or narrow the search.")
     return inquiry.answer(CodeHits, mode=search.mode, results=results[: search.limit], more=len(results) > search.limit)
 
 
 def _list_required_words(query: str) -> list[bytes]:
-    """The words that `#eq?` demands, if the query is a single pattern with nothing optional in it."""
+    """List the words that `#eq?` requires, if the query is a single pattern with no optional parts."""
     structure, depth, patterns = _QUERY_STRING_OR_PREDICATE.sub('"', query), 0, 0
     for character in re.sub(r"@[\w.-]+|\s", "", structure):
         patterns += depth == 0
@@ -96,17 +96,17 @@ def _list_required_words(query: str) -> list[bytes]:
 
 
 def _keep_valid_languages(inquiry: Inquiry, matcher: _Matcher, languages: set[str]) -> set[str]:
-    """The languages whose grammar has the query's nodes and fields. Raises Invalid if there is none."""
+    """Keep the languages whose grammar has the query's nodes and fields. Raise Invalid if there are none."""
     trials = {language: matcher.match(language, b"") for language in inquiry.until_deadline(sorted(languages))}
     errors = {language: trial.error for language, trial in trials.items() if trial and trial.error}
     if errors and len(errors) == len(languages):
-        raise _explain_errors(errors)
+        raise _make_query_error(errors)
     if errors:
-        inquiry.notes.append(f"Not searched, since the query does not fit their grammar: {', '.join(errors)}.")
+        inquiry.notes.append(f"Not searched, because the query is invalid for their grammar: {', '.join(errors)}.")
     return languages - errors.keys()
 
 
-def _explain_errors(errors: dict[str, str]) -> Invalid:
+def _make_query_error(errors: dict[str, str]) -> Invalid:
     reasons = "; ".join(f"{language}: {error}" for language, error in errors.items())
     return Invalid(f"the tree-sitter query is not valid ({reasons})", "see docs/code-search.md")
 
@@ -115,12 +115,12 @@ def _search_file(inquiry: Inquiry, matcher: _Matcher, path: str, words: list[byt
     source, language = normalize_source(inquiry.view.read(path)), inquiry.view.language(path) or ""
     if not all(word in source for word in words):
         return
-    found = matcher.match(language, source)
-    if found and found.error:
-        raise _explain_errors({language: found.error})
-    if found is None and not inquiry.partial:
+    result = matcher.match(language, source)
+    if result and result.error:
+        raise _make_query_error({language: result.error})
+    if result is None and not inquiry.partial:
         inquiry.unparsed[path] = "matching it took too much time or memory"
-    for match in inquiry.until_deadline(found.matches if found else ()):
+    for match in inquiry.until_deadline(result.matches if result else ()):
         yield _describe_match(inquiry, path, source, match)
 
 

@@ -1,4 +1,4 @@
-"""The vectors of one tree. Memory holds their sign bits, which pick candidates; cosines are computed from the file."""
+"""The vectors of one tree. Sign bits in memory select candidates, and exact cosines are computed from the database."""
 
 from collections.abc import Iterator
 from itertools import islice
@@ -17,7 +17,7 @@ _BIT_ROWS_AT_ONCE = 16_384
 
 
 class TreeVectors:
-    """Each distinct text of the tree has a slot. What `previous`, of any tree, has loaded is taken over."""
+    """A tree's vectors, with one slot per distinct text. Vectors that `previous` has loaded are reused."""
 
     def __init__(self, db: Tx, table: UnitTable, space: VectorSpace, previous: "TreeVectors | None" = None) -> None:
         self.table = table
@@ -31,11 +31,11 @@ class TreeVectors:
         self._is_offered: Mask = np.zeros(len(keys), np.bool_)
         self.last_id: int = 0
         if previous is not None and previous.space == space:
-            self._take_over(previous)
+            self._reuse_vectors(previous)
 
     @property
     def coverage(self) -> VectorCoverage:
-        """How many of the texts have a vector."""
+        """The number of texts that have a vector."""
         return VectorCoverage(self.space.model, int(self.is_embedded.sum()), int(np.count_nonzero(self.keys)))
 
     def catch_up(self) -> None:
@@ -45,12 +45,12 @@ class TreeVectors:
         self.last_id = newest
 
     def mark_pending(self) -> Mask:
-        """The units that still need a vector."""
+        """Mark the symbols that still need a vector."""
         pending: Mask = ~self.is_embedded & (self.keys != 0)
         return pending[self._slots]
 
     def offer_pending(self, count: int) -> Positions:
-        """Units to embed next, tests last. None is offered again until all were, so two embedders share the work."""
+        """Pick the symbols to embed next, tests last. Picks rotate, so that two embedders can share the work."""
         pending = self.mark_pending()
         if self._is_offered[self._slots[pending]].all():
             self._is_offered[:] = False
@@ -61,12 +61,12 @@ class TreeVectors:
         return offered
 
     def read_vector(self, position: int) -> bytes | None:
-        """The vector of a unit, if it has one."""
+        """Return a symbol's vector, if it has one."""
         key = int(self.table.keys[position])
         return dict(search_rows.read_vectors(self._db, self.space.id, [key])).get(key)
 
     def find_nearest(self, vector: bytes, allowed: Mask, count: int) -> Positions:
-        """The allowed units whose vectors agree with `vector` in the most signs."""
+        """Find the allowed symbols whose vectors share the most sign bits with `vector`."""
         opposite = ~np.packbits(np.frombuffer(vector, np.int8) > 0)
         agreement = np.zeros(len(self.keys), np.float32)
         for start in range(0, len(self.keys), _BIT_ROWS_AT_ONCE):
@@ -75,7 +75,7 @@ class TreeVectors:
         return pick_best((agreement * self.is_embedded)[self._slots] * allowed, count)
 
     def measure_cosines(self, vector: bytes, positions: Positions) -> Scores:
-        """The cosine of each unit's vector with `vector`; NaN for a unit that has none."""
+        """Return the cosine of each symbol's vector with `vector`, or NaN for a symbol without one."""
         query = np.frombuffer(vector, np.int8).astype(np.int32)
         cosines = np.full(len(self.keys), np.nan, np.float32)
         stored = search_rows.read_vectors(self._db, self.space.id, self.table.keys[positions].tolist())
@@ -84,7 +84,7 @@ class TreeVectors:
             cosines[slots] = wide @ query / np.sqrt(np.square(wide).sum(axis=1) * float(query @ query))
         return cosines[self._slots[positions]]
 
-    def _take_over(self, previous: "TreeVectors") -> None:
+    def _reuse_vectors(self, previous: "TreeVectors") -> None:
         slots, is_shared = self._find_slots(previous.keys)
         self.bits[slots] = previous.bits[is_shared]
         self.is_embedded[slots] = previous.is_embedded[is_shared]
@@ -97,7 +97,7 @@ class TreeVectors:
             self.is_embedded[slots] = True
 
     def _decode(self, stored: Iterator[tuple[int, bytes]]) -> Iterator[tuple[Positions, NDArray[np.int8]]]:
-        """The slots and vectors of those rows that belong to this tree, a part at a time."""
+        """Yield the slots and vectors of the rows that belong to this tree, in batches."""
         while part := dict(islice(stored, _ROWS_AT_ONCE)):
             numbers = np.frombuffer(b"".join(part.values()), np.int8)
             if len(numbers) != len(part) * self.space.dimension:
@@ -106,7 +106,7 @@ class TreeVectors:
             yield slots, numbers.reshape(len(part), -1)[is_known]
 
     def _find_slots(self, keys: NDArray[np.int64]) -> tuple[Positions, Mask]:
-        """The slots of the keys that have one, and which keys those are."""
+        """Return the slots of the known keys, and a mask of which keys are known."""
         slots = self.keys.searchsorted(keys)
         is_known = slots < len(self.keys)
         is_known[is_known] = self.keys[slots[is_known]] == keys[is_known]

@@ -1,4 +1,4 @@
-"""The units of one tree as arrays. All statistics come from these, so the blobs of other trees move no score."""
+"""A tree's symbols as arrays. All statistics come from these, so other trees' blobs do not affect scores."""
 
 import math
 from collections import Counter
@@ -27,7 +27,7 @@ _RECORD = np.dtype([("key", "<i8"), ("length", "<u4"), ("kind", "<u4"), ("is_loc
 
 
 class SearchedFile(NamedTuple):
-    """A blob of the tree. Identical files are one, with several paths. `path_terms` has a space around each term."""
+    """A blob in the tree, with the paths of all identical files. `path_terms` has a space around each term."""
 
     blob: int
     paths: tuple[str, ...]
@@ -37,7 +37,7 @@ class SearchedFile(NamedTuple):
 
 
 class UnitTable:
-    """A position in the arrays is a unit. Positions follow the order of paths, which decides between equal scores."""
+    """Arrays with one position per symbol. Positions are in path order, which breaks ties between equal scores."""
 
     def __init__(self, view: IndexedTree, previous: "UnitTable | None" = None) -> None:
         known = {(file.blob, file.paths): file for file in previous.files} if previous else {}
@@ -50,54 +50,56 @@ class UnitTable:
         blobs = [file.blob for file in self.files]
         stored = search_rows.read_records(view.db, blobs)
         if len(stored) < len(blobs) or any(len(records) % _RECORD.itemsize for records in stored.values()):
-            raise IndexDamaged(f"{view.db.filename} has lost the words of a file", "run `cortex code index --rebuild`")
+            raise IndexDamaged(
+                f"{view.db.filename} is damaged: a file's search data is missing", "run `cortex code index --rebuild`"
+            )
         records = np.frombuffer(b"".join(stored[blob] for blob in blobs), _RECORD)
         self.size = len(records)
         self.keys, self.lengths, self.kinds = records["key"], records["length"], records["kind"]
         self.is_local = records["is_local"]
         self._counts = np.array([len(stored[blob]) // _RECORD.itemsize for blob in blobs], np.int64)
         self._starts = self._counts.cumsum() - self._counts
-        # -1 for the blobs of other trees. The last element stands for all higher ids.
+        # Blobs of other trees map to -1. The last element covers all higher ids.
         self._start_by_blob = np.full(max(blobs, default=0) + 2, -1, np.int32)
         self._start_by_blob[blobs] = self._starts
         self._documents = int(np.count_nonzero(self.lengths))
         self._mean_length = int(self.lengths.sum()) / max(self._documents, 1)
 
     def list_units(self, position: int) -> list[UnitId]:
-        """The unit at a position, once for each identical file."""
+        """List the symbol at a position, once for each identical file."""
         file = int(self._starts.searchsorted(position, "right")) - 1
         return [UnitId(path, int(position - self._starts[file])) for path in self.files[file].paths]
 
     def find_position(self, view: IndexedTree, unit: UnitId) -> int:
-        """The position of a unit in a parsed file."""
+        """Return the position of a symbol in a parsed file."""
         return int(self._start_by_blob[view.sources[unit.path]]) + unit.ordinal
 
     def list_newest(self, count: int) -> list[Positions]:
-        """The units of each of the files that were indexed last, the newest first."""
+        """List the symbol positions of each most recently indexed file, newest first."""
         newest = np.argsort([-file.blob for file in self.files])[:count]
         return [self._starts[file] + np.arange(self._counts[file]) for file in newest]
 
     def mark_files(self, condition: Callable[[SearchedFile], bool]) -> Mask:
-        """The units of the files that meet a condition."""
+        """Mark the symbols in the files that meet a condition."""
         return np.array([condition(file) for file in self.files], np.bool_).repeat(self._counts)
 
     def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> Scores:
-        """The BM25 score of every unit, as a share of the most that these terms could give.
+        """Return each symbol's BM25 score, as a fraction of the maximum possible for these terms.
 
-        `with_paths`, a word of a file's path counts once in each of its units.
+        If `with_paths` is set, each word in a file's path counts once in each of its symbols.
         """
-        scores, most = np.zeros(self.size, np.float32), 0.0
+        scores, score_max = np.zeros(self.size, np.float32), 0.0
         for term, weight in weights.items():
             counts = self._count_term(term)
             if with_paths:
                 counts += self._mark_paths(term)
-            found = np.flatnonzero(counts > 0)
-            rarity = math.log(1 + (self._documents - len(found) + 0.5) / (len(found) + 0.5))
-            damping = BM25_K1 * (1 - BM25_B + BM25_B * self.lengths[found] / self._mean_length)
-            scores[found] += weight * rarity * counts[found] / (counts[found] + damping)
-            if len(found) or weight >= 1:  # lighter terms are guesses, such as two words joined
-                most += weight * rarity
-        scores /= most or 1
+            matching = np.flatnonzero(counts > 0)
+            rarity = math.log(1 + (self._documents - len(matching) + 0.5) / (len(matching) + 0.5))
+            damping = BM25_K1 * (1 - BM25_B + BM25_B * self.lengths[matching] / self._mean_length)
+            scores[matching] += weight * rarity * counts[matching] / (counts[matching] + damping)
+            if len(matching) or weight >= 1:  # terms with a lower weight are guesses, such as two joined words
+                score_max += weight * rarity
+        scores /= score_max or 1
         return scores
 
     def _count_term(self, term: str) -> Scores:
@@ -114,11 +116,11 @@ class UnitTable:
 
 
 def pick_best(scores: Scores, count: int) -> Positions:
-    """The positions of the highest scores above 0, best first; equal ones in the order of their positions."""
-    found = np.flatnonzero(scores > 0)
-    if len(found) > count > 0:
-        found = found[scores[found] >= np.partition(scores[found], -count)[-count]]
-    return found[np.argsort(-scores[found], kind="stable")[:count]]
+    """Return the positions of the highest positive scores, best first. Ties are ordered by position."""
+    positions = np.flatnonzero(scores > 0)
+    if len(positions) > count > 0:
+        positions = positions[scores[positions] >= np.partition(scores[positions], -count)[-count]]
+    return positions[np.argsort(-scores[positions], kind="stable")[:count]]
 
 
 def _describe_file(view: IndexedTree, blob: int, paths: tuple[str, ...]) -> SearchedFile:

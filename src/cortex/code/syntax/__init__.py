@@ -1,1 +1,1 @@
-"""Source files as syntax trees: their language, their encoding, and parsing within a time limit."""
+"""Conversion of source files to syntax trees: language detection, decoding, and parsing within a time limit."""

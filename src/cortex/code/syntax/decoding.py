@@ -1,9 +1,9 @@
-"""Source files as editors save them, converted to the UTF-8 with LF line ends that the parsers read."""
+"""Decoding of source files to the UTF-8 with LF line endings that the parsers need."""
 
 import codecs
 import re
 
-# Git looks for a NUL byte in as many bytes.
+# Git checks the same number of bytes for a NUL.
 _SNIFF_BYTES = 8_000
 # UTF-32 comes first: its little-endian mark starts with that of UTF-16.
 _BYTE_ORDER_MARKS = (
@@ -13,15 +13,15 @@ _BYTE_ORDER_MARKS = (
     (codecs.BOM_UTF16_BE, "utf-16-be"),
     (codecs.BOM_UTF8, "utf-8"),
 )
-# A comment in one of the first two lines, as Python, Ruby, Emacs and Vim read it.
+# An encoding declaration in one of the first two lines, as Python, Ruby, Emacs and Vim recognize it.
 _CODING_COOKIE = re.compile(rb"(?:[^\n]*\n)??[ \t\f]*(?:#|//|/\*|--)[^\n]*?coding[:=][ \t]*([-\w.]+)")
 _COOKIE_BYTES = 512
-# Python's codecs of these names are not character sets; some take quadratic time or move line ends.
+# These codecs are not accepted in a declaration, because some take quadratic time or move line breaks.
 _NOT_CHARACTER_SETS = ("idna", "punycode", "unicode-escape", "raw-unicode-escape", "utf-7", "utf-16", "utf-32")
 
 
 def detect_encoding(data: bytes) -> str:
-    """The codec of a file. Decoding with it keeps a byte order mark as U+FEFF, so that encoding restores it."""
+    """Detect a file's codec. Decoding with it keeps a byte order mark as U+FEFF, so that encoding restores it."""
     if marked := _detect_unicode_form(data):
         return marked
     for encoding in (_read_cookie(data), "utf-8", "cp1252"):
@@ -31,12 +31,12 @@ def detect_encoding(data: bytes) -> str:
 
 
 def is_binary(data: bytes) -> bool:
-    """Whether the file has NUL bytes that UTF-16 or UTF-32 does not explain."""
+    """Check whether a file contains NUL bytes and is not UTF-16 or UTF-32."""
     return b"\0" in data[:_SNIFF_BYTES] and _detect_unicode_form(data) is None
 
 
 def decode_source(data: bytes) -> str:
-    """The text of a file, without byte order mark and with LF line ends. Never fails."""
+    """Decode a file, removing the byte order mark and converting line endings to LF. This never fails."""
     text = data.decode(detect_encoding(data), "replace").removeprefix("\ufeff")
     if "\r" not in text:
         return text
@@ -45,7 +45,7 @@ def decode_source(data: bytes) -> str:
 
 
 def normalize_source(data: bytes) -> bytes:
-    """`decode_source` as UTF-8. Line numbers are those of the file; byte offsets are not."""
+    """Return `decode_source` as UTF-8. Line numbers match the original file, but byte offsets may not."""
     return decode_source(data).encode()
 
 
@@ -53,7 +53,7 @@ def _detect_unicode_form(data: bytes) -> str | None:
     for mark, encoding in _BYTE_ORDER_MARKS:
         if data.startswith(mark):
             return encoding
-    # Source in UTF-16 without a mark starts with Latin characters, each beside a NUL byte.
+    # UTF-16 source without a byte order mark starts with Latin characters, each paired with a NUL byte.
     if re.match(rb"(?:[\t-\xff]\0){8}", data):
         return "utf-16-le"
     return "utf-16-be" if re.match(rb"(?:\0[\t-\xff]){8}", data) else None

@@ -1,8 +1,8 @@
-"""Which language a file is written in, from its name or its `#!` line. Loads no grammar."""
+"""Detection of a file's language from its name or its `#!` line, without loading a grammar."""
 
 import re
 
-# How much of a file `detect_language` looks at.
+# The number of bytes that `detect_language` reads from the start of a file.
 HEAD_BYTES = 256
 
 _SUFFIXES = {
@@ -57,7 +57,7 @@ _BY_INTERPRETER = _invert(_INTERPRETERS)
 
 
 def detect_language(path: str, head: bytes = b"") -> str | None:
-    """One of `LANGUAGES`, or None. `head`, the start of the file, counts only if `needs_head(path)`."""
+    """Return one of `LANGUAGES`, or None. `head`, the start of the file, is used only if `needs_head(path)`."""
     if needs_head(path):
         return _detect_interpreter(head[:HEAD_BYTES])
     name = path.rpartition("/")[2]
@@ -65,12 +65,12 @@ def detect_language(path: str, head: bytes = b"") -> str | None:
 
 
 def list_name_patterns() -> list[str]:
-    """Glob patterns, in lower case, for the file names that identify a language."""
+    """List lowercase glob patterns for the file names that identify a language."""
     return [*(f"*.{suffix}" for suffix in _BY_SUFFIX), *(name.lower() for name in _BY_FILE_NAME)]
 
 
 def needs_head(path: str) -> bool:
-    """Whether only a `#!` line can tell this file's language."""
+    """Check whether a file's language can be detected only from a `#!` line."""
     name = path.rpartition("/")[2]
     return "." not in name and name not in _BY_FILE_NAME
 

@@ -12,7 +12,7 @@ PARSE_BYTES_MAX = 8 * 1024 * 1024
 PARSE_SECONDS_MAX = 5.0
 _CHUNK_BYTES = 4_096
 
-# Module and function, where they are not `tree_sitter_<language>.language`.
+# The module and function of each grammar that is not at `tree_sitter_<language>.language`.
 _GRAMMARS = {
     "typescript": ("tree_sitter_typescript", "language_typescript"),
     "tsx": ("tree_sitter_typescript", "language_tsx"),
@@ -24,7 +24,7 @@ _GRAMMARS = {
 
 @cache
 def load_grammar(language: str) -> Language:
-    """The grammar of one of `detection.LANGUAGES`."""
+    """Load the grammar of one of `detection.LANGUAGES`."""
     module, function = _GRAMMARS.get(language, (f"tree_sitter_{language}", "language"))
     return Language(getattr(importlib.import_module(module), function)())
 
@@ -38,9 +38,9 @@ def parse_source(source: bytes, language: str, seconds_max: float = PARSE_SECOND
     Slicing `source` by a node's offsets is faster than `node.text`.
     """
     if len(source) > PARSE_BYTES_MAX:
-        raise ParseError(f"the file has {len(source):,} bytes; at most {PARSE_BYTES_MAX:,} are parsed")
+        raise ParseError(f"the file is too large to parse: {len(source):,} bytes, and the limit is {PARSE_BYTES_MAX:,}")
     parser = Parser(load_grammar(language))
-    # Reading the processor time is a system call, so it waits until as much has passed on the clock.
+    # Reading the processor time is a system call, so check it only after that much wall time has passed.
     earliest, deadline = time.monotonic() + seconds_max, time.thread_time() + seconds_max
     try:
         # tree-sitter reports progress only when it reads through a callback.
@@ -53,7 +53,7 @@ def parse_source(source: bytes, language: str, seconds_max: float = PARSE_SECOND
 
 
 def count_broken_bytes(tree: Tree) -> int:
-    """How much of a file the parser skipped or missed: a measure by which two readings of it compare."""
+    """Count the bytes that the parser skipped or found missing, to compare two parses of a file."""
     count, pending = 0, [tree.root_node]
     while pending:
         node = pending.pop()

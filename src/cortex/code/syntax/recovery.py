@@ -1,7 +1,7 @@
-"""Finds the statements that break a file, so that the rest can be parsed without them.
+"""Error recovery: finding the statements that break a file, so that the rest can be parsed without them.
 
 tree-sitter recovers well from a wrong token, but an unclosed brace or string swallows the declarations after it.
-Indentation still shows where statements end, so the broken one is found by bisection: blank some, and parse again.
+Indentation still shows where statements end, so the broken one is found by blanking statements and bisecting.
 """
 
 import re
@@ -19,14 +19,14 @@ _LONG_TOKEN = re.compile(rb'""".*?"""|"[^"\n]*"|(?://|#)[^\n]*|`[^`]*`|(?<!\S)/\
 
 
 class RecoveredTree(NamedTuple):
-    """A tree without errors, with the offsets of the source, and the first line of each statement left out."""
+    """An error-free tree with the original offsets, and the first line of each omitted statement."""
 
     tree: Tree
     error_lines: list[int]
 
 
 def has_broken_nesting(tree: Tree) -> bool:
-    """Whether a syntax error may reach beyond its own line."""
+    """Check whether a syntax error may affect more than its own line."""
     pending = [tree.root_node] if tree.root_node.has_error else []
     while pending:
         node = pending.pop()
@@ -41,7 +41,7 @@ def has_broken_nesting(tree: Tree) -> bool:
 
 
 def recover_tree(source: bytes, parse: Callable[[bytes], Tree]) -> RecoveredTree | None:
-    """Parse a file without its broken statements. None if they are not found within the limits."""
+    """Parse a file without its broken statements. Return None if they are not found within the limits."""
     parses = min(_PARSES_MAX, PARSED_BYTES_MAX // max(1, len(source)))
     if parses < _PARSES_MIN:
         return None
@@ -61,7 +61,7 @@ def recover_tree(source: bytes, parse: Callable[[bytes], Tree]) -> RecoveredTree
 
 
 class _Bisection:
-    """A statement is a list of row numbers."""
+    """A binary search for broken statements. Each statement is a list of row numbers."""
 
     def __init__(self, source: bytes, parse: Callable[[bytes], Tree], parses: int) -> None:
         self.parses_left = parses
@@ -77,7 +77,7 @@ class _Bisection:
         )
 
     def find_broken_statement(self, blanked: set[int]) -> list[int]:
-        """The first broken statement, as deeply nested as possible."""
+        """Find the first broken statement, narrowed to the most deeply nested one."""
         rows = [row for row, line in enumerate(self._lines) if line.strip() and row not in blanked]
         while rows:
             statement = self._find_first_broken(rows, blanked)

@@ -342,7 +342,7 @@ class GoLowering(ExpressionLowering):
 
 
 def find_declaration(node: Node) -> Node:
-    """Return the declaration around a spec, which includes `type`, `var` or `const`. A grouped spec is returned as is."""
+    """Return the `type`, `var` or `const` declaration around a spec, or the spec itself if it is in a group."""
     parent = node.parent
     return parent if parent is not None and parent.type.endswith("_declaration") and parent.child_count == 2 else node
 

@@ -616,7 +616,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
             unit.start_byte, unit.line = decorators[0].start_byte, decorators[0].start_point[0] + 1
 
     def _is_overload(self, node: Node) -> bool:
-        """Whether this is a signature that another declaration of the same name follows."""
+        """Check whether a node is a signature followed by another declaration of the same name."""
         following = find_statement(node).next_named_sibling if node.type in _SIGNATURES else None
         while following is not None and following.type in ("comment", "decorator"):
             following = following.next_named_sibling
@@ -627,7 +627,7 @@ class JavaScriptDeclarationLowering(ExpressionLowering):
 
 
 def find_statement(node: Node) -> Node:
-    """A declaration together with the keywords before it, such as `export const`."""
+    """Return the statement around a declaration, including keywords such as `export const`."""
     while (parent := node.parent) is not None and parent.type in _STATEMENTS:
         if parent.type != "export_statement" and parent.named_child_count > 1:
             break

@@ -119,7 +119,7 @@ def parse_kotlin(source: bytes, language: str) -> Tree:
 
 
 def _patch_kotlin(source: bytes) -> bytes:
-    """Work around the grammar, which needs `;` or a newline after a class's last member and rejects modifiers as names."""
+    """Patch code that the grammar rejects: a last member followed directly by `}`, and modifiers used as names."""
     return _SOFT_KEYWORD.sub(lambda word: word[0].upper(), _CLOSING_SPACE.sub(b";", source))
 
 

@@ -53,7 +53,7 @@ class TypedRules(LanguageRules):
         cls.library_callers = cls.element_callers.union(cls.library.other_callers.split())
 
     def global_name(self, name: str) -> str | None:
-        """Treat a name as unknown if the tree defines it anywhere, because the resolver may have missed a path to it."""
+        """Treat a name as unknown if the tree defines it anywhere, because the resolver may have missed it."""
         is_standard = name in self.library_types or name in _BUILTIN_TYPES
         return name if is_standard or not self.tree.files_mentioning(keys.DEFINITION + name) else None
 

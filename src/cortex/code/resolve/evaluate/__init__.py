@@ -1,1 +1,1 @@
-"""Evaluates expressions of the intermediate form to the sets of values that they may have."""
+"""Abstract evaluation of the intermediate representation: computing the possible values of each expression."""

@@ -1,4 +1,4 @@
-"""Matches the arguments of a call with the parameters of a function."""
+"""Matching of a call's arguments to a function's parameters."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
@@ -11,15 +11,14 @@ from cortex.code.resolve.evaluate.values import NOTHING, TYPE_DEPTH_MAX, UNKNOWN
 
 
 def list_arguments(call: ex.CallExpr) -> list[int]:
-    """The positional and keyword arguments of a call."""
     return [*call.arguments, *[value for _, value in call.keywords]]
 
 
 def count_bound_parameters(solver: Solver, function: v.FunctionValue) -> int:
-    """1 if the function's receiver fills its first parameter, otherwise 0."""
+    """Return 1 if the function's receiver fills its first parameter, and 0 otherwise."""
     scope = solver.scope(function)
     if "extension" in scope.flags and solver.rules(function.path).implicit_receiver:
-        # A static one can also be called plainly, through its class or from inside it.
+        # A static extension can also be called as a plain function, through its class or from inside it.
         receiver = function.receiver.type if isinstance(function.receiver, v.InstanceValue) else function.receiver
         return int("static" not in scope.flags or receiver not in find_owners(solver, function.path, scope.parent or 0))
     if function.receiver is None or not scope.parameters or "static" in scope.flags:
@@ -30,7 +29,7 @@ def count_bound_parameters(solver: Solver, function: v.FunctionValue) -> int:
 
 
 def match_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue) -> list[tuple[int, int | None]]:
-    """Each argument with the position of the parameter that takes it, or None if there is none."""
+    """Pair each argument with the position of its parameter, or with None if no parameter accepts it."""
     parameters = solver.scope(function).parameters
     by_kind = {parameter.kind: position for position, parameter in enumerate(parameters)}
     by_name = {parameter.name: position for position, parameter in enumerate(parameters)}
@@ -47,7 +46,7 @@ def match_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue
 
 
 def read_argument(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue, position: int) -> Values:
-    """What one call passes to one parameter; nothing where it leaves it to the default."""
+    """Return the values that a call passes to one parameter. The set is empty if the default is used."""
     parameters = solver.scope(function).parameters
     parameter, place = parameters[position], position - count_bound_parameters(solver, function)
     if place < 0 and function.receiver is not None:
@@ -69,8 +68,8 @@ def _read_positional(solver: Solver, path: str, arguments: tuple[int, ...], plac
     for offset, argument in enumerate(arguments[: place + 1]):
         spread = solver.form(path).expression(argument)
         if isinstance(spread, ex.SpreadExpr):
-            found = read_elements(solver, solver.evaluate(path, spread.owner), place - offset)
-            return found or solver.evaluate_all(path, arguments[offset + 1 :])
+            elements = read_elements(solver, solver.evaluate(path, spread.owner), place - offset)
+            return elements or solver.evaluate_all(path, arguments[offset + 1 :])
     return solver.evaluate_all(path, arguments[place : place + 1])
 
 
@@ -85,7 +84,7 @@ def _read_rest(solver: Solver, path: str, arguments: tuple[int, ...]) -> Values:
 def infer_type_arguments(
     solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue, without: int | None = None
 ) -> Inferred:
-    """The types that the arguments of a call, but for the one `without`, give to type parameters."""
+    """Infer type parameters from a call's arguments, ignoring the argument `without`."""
     inferred: Inferred = {}
     parameters = solver.scope(function).parameters
     for argument, position in match_arguments(solver, call, function):
@@ -98,7 +97,7 @@ def infer_type_arguments(
 
 
 def _read_type_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> Inferred:
-    """The type arguments that a call spells out."""
+    """Return the explicit type arguments of a call."""
     names = solver.scope(function).bindings.values() if call.type_arguments else ()
     variables = solver.evaluate_all(
         function.path, [first.expression for first, *_ in names if first.visibility == "file"]

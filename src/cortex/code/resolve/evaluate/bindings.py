@@ -1,4 +1,4 @@
-"""Which assignments to a name are in force at a place of a file."""
+"""Reaching definitions: the assignments to a name that apply at a position in a file."""
 
 from collections.abc import Sequence
 
@@ -11,7 +11,7 @@ _NAMING = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr, ex.ImportExpr, ex.D
 
 
 def enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
-    """A block and those around it, without the scope's body."""
+    """Return a block and the blocks that enclose it, excluding the scope's body."""
     blocks = {}
     while block:
         blocks[block] = form.block(block)
@@ -22,7 +22,10 @@ def enclosing_blocks(form: Form, block: int) -> dict[int, FormBlock]:
 def reaching_bindings(
     form: Form, bindings: Sequence[NameBinding], position: int = END_OF_FILE, block: int = 0
 ) -> list[int]:
-    """The assignments that reach a position: back to the last that cannot be skipped, and later ones of its loops."""
+    """Find the assignments that reach a position.
+
+    These are the earlier ones back to the last unconditional one, plus later ones in an enclosing loop.
+    """
     blocks = enclosing_blocks(form, block)
     earlier, later, last_certain = [], [], -1
     for binding in reversed(bindings):
@@ -35,7 +38,7 @@ def reaching_bindings(
             if encloses:
                 last_certain = binding.expression
                 break
-    # A function that is defined above the last assignment may still run after it.
+    # A function defined before the last assignment may still run after it.
     earlier += [binding.expression for binding in bindings if binding.writer and binding.expression < last_certain]
     if not later:
         return earlier
@@ -44,30 +47,30 @@ def reaching_bindings(
 
 
 def final_bindings(form: Form, scope: FormScope, name: str, *, overloads: bool) -> list[int]:
-    """The assignments that give a member its value once the scope's body has run."""
+    """Find the assignments that determine a member's value after the scope's body has run."""
     bindings = [binding for binding in scope.bindings.get(name, ()) if binding.visibility == "scope"]
     if overloads or len(bindings) < 2:
         return [binding.expression for binding in bindings]
-    # A setter stands beside the getter of its name and does not replace it.
+    # A setter does not replace the getter with the same name.
     setters = [binding for binding in bindings if "setter" in defined_flags(form, binding.expression)]
     others = [binding for binding in bindings if binding not in setters]
     return reaching_bindings(form, others) + [binding.expression for binding in setters]
 
 
 def assigned_expression(form: Form, binding: int) -> ex.Expression:
-    """The right side of an assignment."""
+    """Return the right side of an assignment."""
     assignment = form.expression(binding)
     return form.expression(assignment.value) if isinstance(assignment, ex.AssignExpr | ex.StoreExpr) else assignment
 
 
 def defined_flags(form: Form, binding: int) -> tuple[str, ...]:
-    """The flags of the function or class that an assignment defines, if it defines one."""
+    """Return the flags of the function or class that an assignment defines, if any."""
     value = assigned_expression(form, binding)
     return form.scope(value.scope).flags if isinstance(value, ex.DefinitionExpr) else ()
 
 
 def find_latest_store(form: Form, owner: int, step: str) -> int | None:
-    """The store into `owner.a` or `owner["a"]` that has certainly run in this scope since `owner` was assigned."""
+    """Find the store to `owner.a` or `owner["a"]` that has certainly run in this scope since `owner` was assigned."""
     path = access_path(form.expression, owner)
     if path is None:
         return None
@@ -84,7 +87,10 @@ def find_latest_store(form: Form, owner: int, step: str) -> int | None:
 
 
 def reads_top_level(form: Form, use: ex.NameExpr) -> bool:
-    """Whether a function reads a name that only the file supplies, and at most once, if classes supply none."""
+    """Check whether a name read in a function can only come from the file's top level, ignoring class members.
+
+    The top level must bind the name at most once.
+    """
     if form.scope(use.scope).kind != "function" or len(form.scope(0).bindings.get(use.name, ())) > 1:
         return False
     scope = form.scope(use.scope)
@@ -101,7 +107,7 @@ def reads_top_level(form: Form, use: ex.NameExpr) -> bool:
 
 
 def is_computed_variable(form: Form, use: ex.NameExpr) -> bool:
-    """Whether a name is a parameter or a function's own variable that no definition, import or plain alias sets."""
+    """Check whether a name is a parameter or local variable, and not a definition, import or plain alias."""
     scope = form.scope(use.scope)
     bindings = scope.bindings.get(use.name) if scope.kind == "function" else None
     if not bindings or bindings[-1].visibility == "block":

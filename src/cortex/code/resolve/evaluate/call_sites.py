@@ -1,4 +1,4 @@
-"""Finds the calls that may enter a function or instantiate a class, without reading the whole tree."""
+"""The search for candidate calls of a function or class, without reading the whole tree."""
 
 from collections.abc import Iterator, Sequence
 from itertools import chain
@@ -41,7 +41,7 @@ _PROTOCOL_CALL_KINDS = {
 
 
 def select_definition(values: Values, definition: Definition) -> list[Definition]:
-    """The values that are this function or class, with whatever receiver and role."""
+    """Select the values that are this function or class, with any receiver and role."""
     return [
         one
         for one in values
@@ -50,12 +50,11 @@ def select_definition(values: Values, definition: Definition) -> list[Definition
 
 
 def list_declaring_classes(solver: Solver, definition: Definition) -> tuple[v.ClassValue, ...]:
-    """The classes of which a definition is a member."""
+    """List the classes that a definition is a member of."""
     return find_owners(solver, definition.path, solver.scope(definition).parent or 0)
 
 
 def is_constructor(solver: Solver, definition: Definition) -> bool:
-    """Whether a definition is a constructor of its class."""
     return bool(_list_constructed_classes(solver, definition))
 
 
@@ -69,7 +68,7 @@ def _list_constructed_classes(solver: Solver, definition: Definition) -> tuple[v
 
 
 def is_local(solver: Solver, definition: Definition) -> bool:
-    """Whether a definition has no name outside the function that contains it."""
+    """Check whether a definition is a lambda, or is named only inside the function that contains it."""
     scope = solver.scope(definition)
     parent = solver.form(definition.path).scope(scope.parent or 0)
     return scope.name.startswith("<lambda") or (parent.kind == "function" and scope.name in parent.bindings)
@@ -78,20 +77,20 @@ def is_local(solver: Solver, definition: Definition) -> bool:
 def find_uses(
     solver: Solver, path: str, name: str, *, guesses: bool = True, only_of: Definition | None = None
 ) -> Iterator[Site]:
-    """The expressions of the tree that spell a name or one of its aliases, those of the file `path` first.
+    """Find the expressions that contain a name or one of its aliases, starting with the file `path`.
 
-    Without `guesses`, other files' uses on an unknown receiver are left out, unless arguments can tell namesakes apart.
-    With `only_of`, so are the plain names, the calls through `super` and the calls of a file's own methods that
-    certainly mean another function.
+    Without `guesses`, skip uses on an unknown receiver in other files, unless the language has overloads. With
+    `only_of`, skip plain names, `super` calls and calls of a file's own methods that certainly refer to another
+    function.
     """
     for alias in list_aliases(solver, path, name):
         files = _list_candidate_files(solver, alias, only_of) if only_of else solver.files_mentioning(alias, path)
         for file in dict.fromkeys([path, *files]):
             solver.check_deadline()
-            if only_of and _means_other_constructor(solver, file, alias, only_of):
+            if only_of and _refers_to_other_constructor(solver, file, alias, only_of):
                 continue
             wants_all = guesses or file == path or solver.rules(path).overloads
-            if only_of and _means_other_function(solver, file, alias, only_of):
+            if only_of and _refers_to_other_function(solver, file, alias, only_of):
                 uses: Sequence[int] = _list_remaining_uses(solver, file, alias, wants_all)
             else:
                 uses = _list_uses(solver, file, alias, wants_all)
@@ -101,7 +100,7 @@ def find_uses(
 
 @structure_query
 def _list_candidate_files(solver: Solver, name: str, definition: Definition) -> tuple[str, ...]:
-    """The files that spell a name, except those that use it only on their own, unrelated classes."""
+    """List the files that mention a name, except those that use it only on their own, unrelated classes."""
     tree, rules, path = solver.tree, solver.rules(definition.path), definition.path
     is_plain = name == solver.scope(definition).name and name not in rules.constructors
     skipped = set(tree.files_mentioning(keys.OWN_CALLS + name)) if is_plain else set()
@@ -119,7 +118,7 @@ def _list_candidate_files(solver: Solver, name: str, definition: Definition) -> 
 
 
 def _find_related_files(solver: Solver, method: Definition) -> set[str] | None:
-    """The files with a class whose instances may be of a subclass that has the method; None if there are too many."""
+    """Find the files with a class whose instances may have the method. Return None if there are too many."""
     family: list[v.ClassValue] = []
     for cls in list_declaring_classes(solver, method):
         if (descendants := list_few_descendants(solver, cls)) is None:
@@ -132,14 +131,17 @@ def _list_uses(solver: Solver, path: str, name: str, wants_all: bool) -> Sequenc
     return solver.form(path).uses(name) if wants_all else _list_traceable_uses(solver, path, name)
 
 
-def _means_other_constructor(solver: Solver, path: str, name: str, definition: Definition) -> bool:
-    """Most subclasses spell `__init__`. This spares reading all their files again for each constructor."""
+def _refers_to_other_constructor(solver: Solver, path: str, name: str, definition: Definition) -> bool:
+    """Check whether a file's `super().__init__` calls all refer to other constructors.
+
+    Most subclasses mention `__init__`, so this avoids reading all their files for every constructor.
+    """
     rules = solver.rules(path)
     if name not in rules.constructors or rules.overloads or not isinstance(definition, v.FunctionValue):
         return False
     constructed = _list_constructed_classes(solver, definition)
     uses = _list_super_uses(solver, path, name) if constructed else ()
-    # A class that derives from both may put the constructor next in line for `super`.
+    # In a class that derives from both, `super` may resolve to this constructor.
     return bool(uses) and not any(
         select_definition(members, definition) or list_common_heirs(solver, constructed[0], cls)
         for cls, members in uses
@@ -148,7 +150,7 @@ def _means_other_constructor(solver: Solver, path: str, name: str, definition: D
 
 @structure_query
 def _list_super_uses(solver: Solver, path: str, name: str) -> tuple[tuple[v.ClassValue, Values], ...]:
-    """The class and the values of each `super().name` in a file; nothing if any use is unknown or of another kind."""
+    """List the class and values of each `super().name` in a file. Return () if any use is unknown or not `super`."""
     form, uses = solver.form(path), []
     for use in map(form.expression, form.uses(name)):
         owners = solver.evaluate(path, use.owner) if isinstance(use, ex.AttributeExpr) else v.NOTHING
@@ -161,7 +163,7 @@ def _list_super_uses(solver: Solver, path: str, name: str) -> tuple[tuple[v.Clas
     return tuple(uses)
 
 
-def _means_other_function(solver: Solver, path: str, name: str, definition: Definition) -> bool:
+def _refers_to_other_function(solver: Solver, path: str, name: str, definition: Definition) -> bool:
     rules = solver.rules(path)
     if rules.overloads or rules.implicit_receiver or not isinstance(definition, v.FunctionValue):
         return False
@@ -171,7 +173,7 @@ def _means_other_function(solver: Solver, path: str, name: str, definition: Defi
 
 @structure_query
 def _find_top_level_functions(solver: Solver, path: str, name: str) -> tuple[tuple[str, int], ...]:
-    """What a file's functions mean by a top-level name, as paths and scopes; nothing unless all are free functions."""
+    """Resolve a top-level name to (path, scope) pairs. Return () unless all of its values are free functions."""
     form = solver.form(path)
     first = next((index for index in form.listed(name) if _is_top_level_read(form, index)), None)
     values = v.NOTHING if first is None else solver.evaluate(path, first)
@@ -185,7 +187,7 @@ def _find_top_level_functions(solver: Solver, path: str, name: str) -> tuple[tup
 
 @structure_query
 def _list_remaining_uses(solver: Solver, path: str, name: str, wants_all: bool) -> tuple[int, ...]:
-    """The uses other than the reads of a top-level name and the import that supplies them. Most files have none."""
+    """List a name's uses, except top-level reads and the import that provides them. Most files have none."""
     form = solver.form(path)
     uses = _list_uses(solver, path, name, wants_all)
     reads = {index for index in uses if _is_top_level_read(form, index)}
@@ -216,7 +218,7 @@ def _list_traceable_uses(solver: Solver, path: str, name: str) -> tuple[int, ...
 def find_definition_uses(
     solver: Solver, definition: Definition, *, guesses: bool = True, filtered: bool = True
 ) -> Iterator[Site]:
-    """The expressions that may name a function or class. Unless `filtered`, those of all its namesakes too."""
+    """Find the expressions that may name a function or class. Unless `filtered`, include all with the same name."""
     scope, form = solver.scope(definition), solver.form(definition.path)
     if not is_local(solver, definition):
         return find_uses(solver, definition.path, scope.name, guesses=guesses, only_of=definition if filtered else None)
@@ -225,11 +227,11 @@ def find_definition_uses(
 
 
 class CallSearch:
-    """The candidates for the calls of one definition.
+    """A search for the candidate calls of one definition.
 
-    After `find_calls`, `escapes` holds the places that use it as a value, `doubtful_escapes` those that use a namesake
-    of an unknown owner, and `indirect` the candidates that were found by following the former. A search that only
-    serves to evaluate a parameter is not `thorough`.
+    After `find_calls`, `escapes` has the places that use the definition as a value, and `indirect` has the candidates
+    found by following those uses. `doubtful_escapes` has uses of the same name on an unknown owner. `thorough` is False
+    if the search only serves to evaluate a parameter.
     """
 
     def __init__(self, solver: Solver, definition: Definition, *, thorough: bool, guesses: bool = True) -> None:
@@ -248,7 +250,7 @@ class CallSearch:
         )
 
     def find_calls(self) -> Iterator[Site]:
-        """Each candidate once, the likeliest first."""
+        """Yield each candidate once, the most likely first."""
         seen = set()
         for site in chain(*map(self._find_named_calls, self.named), self._find_unnamed_calls()):
             if site not in seen:
@@ -275,11 +277,16 @@ class CallSearch:
             consumers = [(index, form.expression(index)) for index in form.consumers(use)]
             calls = [index for index, one in consumers if isinstance(one, ex.CallExpr) and one.callee == use]
             yield from ((path, index) for index in ([use] if is_accessor else calls))
-            if consumers and not calls and not is_accessor and self._escapes(definition, path, use, consumers[0][1]):
+            if (
+                consumers
+                and not calls
+                and not is_accessor
+                and self._is_used_as_value(definition, path, use, consumers[0][1])
+            ):
                 self.escapes.append((path, use))
                 self.flow.add(path, use)
 
-    def _escapes(self, definition: Definition, path: str, use: int, consumer: ex.Expression) -> bool:
+    def _is_used_as_value(self, definition: Definition, path: str, use: int, consumer: ex.Expression) -> bool:
         solver, read = self.solver, self.solver.form(path).expression
         if isinstance(definition, v.ClassValue) and (self.flow.is_full or isinstance(consumer, ex.AttributeExpr)):
             return False
@@ -291,7 +298,7 @@ class CallSearch:
             and not is_local(solver, definition)
             and is_computed_variable(solver.form(path), expression)
         ):
-            # If the variable holds the definition, the flow arrives here from where that is named.
+            # If the variable holds the definition, the value flow reaches it from where the definition is named.
             return False
         is_attribute = isinstance(expression, ex.AttributeExpr)
         values = solver.evaluate(path, use) if is_attribute else solver.evaluate_directly(path, use)
@@ -316,7 +323,7 @@ class CallSearch:
                 yield from self._find_protocol_calls(cls, kinds) if kinds else _list_own_constructor_calls(solver, cls)
 
     def _find_protocol_calls(self, cls: v.ClassValue, kinds: list[str]) -> Iterator[Site]:
-        """Syntax names no method, so the candidates are wherever the class is mentioned or its instances go."""
+        """Find implicit calls, which name no method, wherever the class is mentioned or its instances flow."""
         uses = list(find_definition_uses(self.solver, cls))
         for path, use in uses:
             self.flow.add(path, use, calls_ahead=1)
@@ -333,7 +340,7 @@ def _list_family(solver: Solver, method: Definition) -> list[v.ClassValue]:
 
 
 def _list_named_definitions(solver: Solver, definition: Definition) -> list[Definition]:
-    """What callers name: the definition itself, or for a constructor the classes that have or inherit it."""
+    """List the definitions that callers name: this one, or for a constructor the classes that have or inherit it."""
     if not is_constructor(solver, definition):
         return [definition]
     return [
@@ -345,7 +352,7 @@ def _list_named_definitions(solver: Solver, definition: Definition) -> list[Defi
 
 @structure_query
 def _list_own_constructor_calls(solver: Solver, cls: v.ClassValue) -> tuple[Site, ...]:
-    """The calls in a class that reach a constructor through `super`, `this`, `cls` or the constructor's name."""
+    """List the calls in a class that reach a constructor through `super`, `this`, `cls` or the constructor's name."""
     return tuple(
         (part.path, index)
         for part in list_parts(solver, cls)
@@ -360,7 +367,7 @@ def _list_own_constructor_calls(solver: Solver, cls: v.ClassValue) -> tuple[Site
 
 @structure_query
 def _list_object_calls(solver: Solver, path: str, kind: str) -> tuple[int, ...]:
-    """The calls of a kind in a file that are made on an instance."""
+    """List a file's calls of one kind whose callee is an instance."""
     return tuple(
         index
         for index, call in solver.form(path).read_scope(0)

@@ -1,4 +1,4 @@
-"""What a call returns."""
+"""Evaluation of the results of calls."""
 
 from msgspec.structs import replace
 
@@ -21,7 +21,6 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, UNKNOWNS, Valu
 
 
 def evaluate_call(solver: Solver, path: str, index: int, call: ex.CallExpr) -> Values:
-    """The result of a call of any kind."""
     callees = solver.evaluate(path, call.callee)
     if call.kind == "enter":
         return unite([_enter_context(solver, one) for one in callees])
@@ -35,7 +34,7 @@ def evaluate_call(solver: Solver, path: str, index: int, call: ex.CallExpr) -> V
     callees = choose_overloads(solver, path, call, callees)
     wrapped = [one for one in callees if isinstance(one, v.FunctionValue) and one.role != "direct"]
     if wrapped and solver.level:
-        # One wrapper serves many functions. Following its parameter would mix the results of them all.
+        # A wrapper is shared by many functions, so following its parameter would mix up their results.
         result = solver.evaluate_directly(path, index) - UNKNOWNS
         result |= unite([_call_function(solver, path, call, one) for one in wrapped])
     else:
@@ -52,7 +51,7 @@ def _enter_context(solver: Solver, context: v.AbstractValue) -> Values:
 
 
 def _decorate(solver: Solver, originals: Values, result: Values) -> Values:
-    """A decorator that cannot be followed is taken to keep the function. Any other leaves it behind its wrapper."""
+    """Apply a decorator. If its result is unknown, keep the function. Otherwise return it along with its wrapper."""
     wrappers = frozenset(one for one in result if isinstance(one, v.FunctionValue | v.InstanceValue))
     if not wrappers:
         return originals
@@ -117,7 +116,7 @@ def _construct(solver: Solver, path: str, call: ex.CallExpr, cls: v.ClassValue) 
 
 
 def names_own_class(solver: Solver, path: str, call: ex.CallExpr) -> bool:
-    """Whether a call makes an instance of the receiver's class without naming it, as `cls()` does."""
+    """Check whether a call instantiates the receiver's class without naming it, as `cls()` does."""
     read = solver.form(path).expression
     return (
         isinstance(read(call.callee), ex.ReceiverExpr)

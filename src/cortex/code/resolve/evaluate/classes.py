@@ -26,7 +26,7 @@ FEW_DESCENDANTS_MAX = 30
 
 
 def list_types(values: Values) -> list[AbstractValue]:
-    """The classes, outside types and unknowns that some types or instances stand for, in a fixed order."""
+    """Convert types and instances to a sorted list of classes, external types and unknowns."""
     types: set[AbstractValue] = set()
     for value in values:
         for one in value.instances if isinstance(value, AliasValue) else [value]:
@@ -40,7 +40,7 @@ def list_types(values: Values) -> list[AbstractValue]:
 
 
 def listed_scopes(solver: Solver, key: str, asking_path: str) -> Iterator[ScopeValue]:
-    """The scopes that the definitions under a key open."""
+    """Yield the scope of each definition indexed under a key."""
     for path, index in solver.listed(key, asking_path):
         definition = assigned_expression(solver.form(path), index)
         if isinstance(definition, ex.DefinitionExpr):
@@ -62,7 +62,7 @@ def _describe_part(solver: Solver, part: ScopeValue) -> tuple[str, int, bool]:
 
 @structure_query
 def find_owners(solver: Solver, path: str, scope_index: int) -> tuple[ClassValue, ...]:
-    """The classes of which a scope is a part. A partial class is represented by its first part."""
+    """Find the classes that a scope is a part of. A partial class is represented by its first part."""
     scope = solver.form(path).scope(scope_index)
     if scope.kind == "class":
         first = _list_partial_definitions(solver, ScopeValue(path, scope_index))[0]
@@ -72,7 +72,7 @@ def find_owners(solver: Solver, path: str, scope_index: int) -> tuple[ClassValue
 
 @structure_query
 def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
-    """The scopes that give a class its members: its bodies and its extensions."""
+    """List the scopes that define a class's members: its bodies and its extensions."""
     key = keys.EXTENSION + solver.scope(cls).name
     extensions = listed_scopes(solver, key, cls.path) if solver.rules(cls.path).has_extensions else ()
     return (
@@ -83,7 +83,7 @@ def list_parts(solver: Solver, cls: ClassValue) -> tuple[ScopeValue, ...]:
 
 @structure_query
 def list_bases(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]:
-    """The direct bases of a class: classes, outside types, and an unknown for those that cannot be found."""
+    """List a class's direct bases: classes, external types, and an unknown value for unresolved ones."""
     bases = [
         base
         for part in list_parts(solver, cls)
@@ -95,7 +95,7 @@ def list_bases(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]:
 
 @structure_query
 def list_ancestors(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]:
-    """A class and all its bases in the order of method resolution (C3; where that fails, the first base wins)."""
+    """List a class and all its bases in method resolution order. If C3 linearization fails, the first base wins."""
     vague = solver.rules(cls.path).vague_types
     bases = [base for base in list_bases(solver, cls) if not (isinstance(base, OutsideValue) and base.name in vague)]
     lines = [list(list_ancestors(solver, base)) if isinstance(base, ClassValue) else [base] for base in bases]
@@ -117,7 +117,7 @@ def list_ancestors(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]
 
 @structure_query
 def list_subclasses(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
-    """The classes that name a class as their base."""
+    """List the direct subclasses of a class."""
     candidates = {
         owner
         for name in list_aliases(solver, cls.path, solver.scope(cls).name)
@@ -129,7 +129,7 @@ def list_subclasses(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
 
 @structure_query
 def list_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
-    """The subclasses of a class at any depth."""
+    """List the subclasses of a class at any depth."""
     return tuple(_walk_family(solver, cls))[1:]
 
 
@@ -144,7 +144,7 @@ def _walk_family(solver: Solver, cls: ClassValue) -> Iterator[ClassValue]:
 
 @structure_query
 def list_common_heirs(solver: Solver, first: ClassValue, second: ClassValue) -> tuple[ClassValue, ...]:
-    """The classes that are, or derive from, both of two classes. Only the smaller family is read to its end."""
+    """List the classes that are, or derive from, both classes. Only the smaller hierarchy is read completely."""
     family = _list_small_family(solver, first) or _list_small_family(solver, second)
     if not family:
         pairs = zip(_walk_family(solver, first), _walk_family(solver, second), strict=False)
@@ -153,7 +153,7 @@ def list_common_heirs(solver: Solver, first: ClassValue, second: ClassValue) -> 
 
 
 def list_few_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...] | None:
-    """The subclasses at any depth, or None if there are too many to look at in passing."""
+    """List the subclasses at any depth, or return None if there are more than `FEW_DESCENDANTS_MAX`."""
     family = _list_small_family(solver, cls)
     return family[1:] if family else None
 
@@ -170,7 +170,7 @@ def _list_small_family(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...
 
 
 def list_heirs_defining(solver: Solver, cls: ClassValue, name: str) -> tuple[ClassValue, ...]:
-    """Subclasses among which are all that define a method. A large family is searched by the method's name."""
+    """List the subclasses that may define a method. A large hierarchy is searched by the method's name."""
     if (few := list_few_descendants(solver, cls)) is not None:
         return few
     methods = listed_scopes(solver, keys.DEFINITION + name, cls.path)
@@ -179,7 +179,7 @@ def list_heirs_defining(solver: Solver, cls: ClassValue, name: str) -> tuple[Cla
 
 
 def find_own_bindings(solver: Solver, cls: ClassValue, name: str) -> list[Site]:
-    """Where a class itself binds a name, or its methods store it on the receiver."""
+    """Find where a class itself binds a name, or where its methods assign it on the receiver."""
     sites: list[Site] = []
     overloads = solver.rules(cls.path).overloads
     for part in list_parts(solver, cls):
@@ -195,35 +195,37 @@ def find_own_bindings(solver: Solver, cls: ClassValue, name: str) -> list[Site]:
 
 @structure_query
 def find_class_bindings(solver: Solver, cls: ClassValue, name: str, skip: int) -> tuple[Site, ...]:
-    """The bindings of a name in the first ancestor that has any, after `skip` ancestors.
+    """Find a name's bindings in the first ancestor that has any, after skipping `skip` ancestors.
 
-    Later ancestors add their overloads, and the declaration of what the earlier ones only store.
+    Later ancestors add their overloads, and the declaration of a name that earlier ones only assign.
     """
-    found: list[Site] = []
+    bindings: list[Site] = []
     rules = solver.rules(cls.path)
     for ancestor in list_ancestors(solver, cls)[skip:]:
         sites = find_own_bindings(solver, ancestor, name) if isinstance(ancestor, ClassValue) else []
         if rules.overloads and rules.inherits_overloads and name not in rules.constructors:
-            hidden = [_describe_overload(solver, site) for site in found] if sites else []
-            found += [
-                site for site in sites if not any(_hides(one, _describe_overload(solver, site)) for one in hidden)
+            hidden = [_describe_overload(solver, site) for site in bindings] if sites else []
+            bindings += [
+                site
+                for site in sites
+                if not any(_is_hiding_overload(one, _describe_overload(solver, site)) for one in hidden)
             ]
             continue
         declared = [site for site in sites if isinstance(solver.form(site[0]).expression(site[1]), ex.AssignExpr)]
-        found += declared if found else sites
+        bindings += declared if bindings else sites
         if declared:
             break
-    return tuple(found)
+    return tuple(bindings)
 
 
-def _hides(own: list[Values] | None, inherited: list[Values] | None) -> bool:
+def _is_hiding_overload(own: list[Values] | None, inherited: list[Values] | None) -> bool:
     if own is None or inherited is None:
         return own == inherited
     return has_same_parameters(own, inherited)
 
 
 def has_same_parameters(first: list[Values], second: list[Values]) -> bool:
-    """Whether one method may override another, by their parameters' types. A type parameter matches any type."""
+    """Check whether two methods have the same parameter types. A type parameter matches any type."""
     return len(first) == len(second) and all(
         _erase(one) == _erase(other) or any(isinstance(value, TypeVariableValue) for value in one | other)
         for one, other in zip(first, second, strict=True)
@@ -231,7 +233,7 @@ def has_same_parameters(first: list[Values], second: list[Values]) -> bool:
 
 
 def _erase(declared: Values) -> list[AbstractValue | str]:
-    """Types without their arguments and packages. Case is ignored, since Kotlin's `Int` is Java's `int`."""
+    """Strip type arguments and packages from types. Case is ignored, because Kotlin's `Int` is Java's `int`."""
     types = list_types(frozenset(OutsideValue(one.type) if isinstance(one, ConstantValue) else one for one in declared))
     return [keys.last_word(one.name).lower() if isinstance(one, OutsideValue) else one for one in types]
 

@@ -9,7 +9,7 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, 
 
 
 def read_items(solver: Solver, owners: Values, key: ItemKey = None) -> Values:
-    """`owner[key]`."""
+    """Evaluate `owner[key]`."""
     return unite([_read_item(solver, owner, key) for owner in owners - {v.NULL}])
 
 
@@ -22,7 +22,7 @@ def _read_item(solver: Solver, owner: v.AbstractValue, key: ItemKey) -> Values:
         case v.TupleValue():
             return unite(owner.items[key : key + 1 or None] if isinstance(key, int) else owner.items)
         case v.UnknownValue() | v.ClassValue() | v.AliasValue() | v.FunctionValue():
-            # The subscript of a type or function gives it type arguments.
+            # Subscripting a type or function only adds type arguments.
             return only(owner)
     return (
         run_protocol(solver, owner, "subscript") or read_items(solver, _find_underlying(solver, owner), key) or UNKNOWN
@@ -30,7 +30,7 @@ def _read_item(solver: Solver, owner: v.AbstractValue, key: ItemKey) -> Values:
 
 
 def _find_underlying(solver: Solver, owner: v.AbstractValue) -> Values:
-    """The containers from which the type of an instance is derived, as in Go's `type Jobs []Job`."""
+    """Find the container types that an instance's type is based on, as in Go's `type Jobs []Job`."""
     if not isinstance(owner, v.InstanceValue):
         return NOTHING
     bases = solver.evaluate_all(owner.type.path, solver.scope(owner.type).bases)
@@ -38,7 +38,7 @@ def _find_underlying(solver: Solver, owner: v.AbstractValue) -> Values:
 
 
 def read_elements(solver: Solver, owners: Values, position: int | None = None) -> Values:
-    """What a loop over the owners gives, or what unpacking them gives at a position."""
+    """Return the values from iterating the owners, or from unpacking them at a position."""
     iterators = unite([run_protocol(solver, owner, "iterate") or only(owner) for owner in owners - {v.NULL}])
     return unite([_read_element(solver, iterator, position) for iterator in iterators])
 
@@ -57,7 +57,7 @@ def _read_element(solver: Solver, owner: v.AbstractValue, position: int | None) 
 
 
 def read_slice(solver: Solver, owner: v.AbstractValue, start: int | None, stop: int | None) -> Values:
-    """`owner[start:stop]`."""
+    """Evaluate `owner[start:stop]`."""
     if isinstance(owner, v.TupleValue) and start is not None:
         return only(v.TupleValue(owner.type, owner.items[start:stop]))
     if isinstance(owner, v.LiteralValue) and start is not None and (owner.start, owner.stop) == (0, None):

@@ -20,11 +20,11 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWNS, Values, only,
 
 
 def _evaluate_name(solver: Solver, path: str, index: int, expression: NamedExpression) -> Values:
-    found, rules = look_up(solver, path, index, expression), solver.rules(path)
-    values = read_bindings(solver, found)
+    bindings, rules = look_up(solver, path, index, expression), solver.rules(path)
+    values = read_bindings(solver, bindings)
     if not rules.overloads:
         return values
-    members = [one for one in found if isinstance(one, v.BindingValue | v.FunctionValue)]
+    members = [one for one in bindings if isinstance(one, v.BindingValue | v.FunctionValue)]
     if not members and isinstance(expression, ex.AttributeExpr) and not expression.is_called:
         return read_library_property(solver, path, expression) or values
     if any(isinstance(one, v.SignatureValue) and not one.generated for one in values):
@@ -111,7 +111,7 @@ def _evaluate_declared(solver: Solver, path: str, _index: int, expression: ex.De
 
 
 def _find_created_subclasses(solver: Solver, path: str, value: int, declared: Values) -> Values:
-    """In `Shape shape = new Circle()`, the `Circle`: its methods are the ones that run."""
+    """Find the `Circle` in `Shape shape = new Circle()`, because its methods are the ones that run."""
     read, classes = solver.form(path).expression, {one.type for one in declared if isinstance(one, v.InstanceValue)}
     is_instance = isinstance(read(value), ex.InstanceExpr)
     if not classes or not (is_instance or last_name(read, value)[:1].isupper()):

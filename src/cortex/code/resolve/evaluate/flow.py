@@ -1,6 +1,6 @@
-"""Follows a function or class forwards, from the places that mention it to the calls that may receive it.
+"""Forward data flow for a function or class, from the places that mention it to the calls that may receive it.
 
-The walk goes by names and errs on the side of too many calls. Evaluating each call decides.
+The walk matches by name and may find too many calls. Each call is then confirmed by evaluating it.
 """
 
 from collections import deque
@@ -17,12 +17,12 @@ _CALLS_AHEAD_MAX = 3
 
 
 class ValueFlow:
-    """One walk. Each step counts the calls ahead: how often its expression must be called to give the value."""
+    """One data flow walk. Each step has `calls_ahead`: how often its expression must be called to get the value."""
 
     def __init__(self, solver: Solver, searched_names: Iterable[str], steps_max: int) -> None:
         self.solver = solver
         self.is_complete = True
-        # The calls whose callee may be the value, as against those that take it as an argument.
+        # The calls whose callee may be the value, as opposed to those that take it as an argument.
         self.called: set[Site] = set()
         self._steps_max = steps_max
         self._pending: deque[tuple[str, int, int]] = deque()
@@ -31,11 +31,11 @@ class ValueFlow:
 
     @property
     def is_full(self) -> bool:
-        """Whether the walk takes no more steps."""
+        """True if the walk has reached its step limit."""
         return len(self._seen) >= self._steps_max
 
     def add(self, path: str, index: int, calls_ahead: int = 0) -> None:
-        """Note an expression that may hold the value."""
+        """Queue an expression that may hold the value."""
         step = (path, index, calls_ahead)
         if self.is_full or calls_ahead > _CALLS_AHEAD_MAX:
             self.is_complete = False
@@ -44,7 +44,7 @@ class ValueFlow:
             self._pending.append(step)
 
     def find_calls(self) -> Iterator[Site]:
-        """The calls that the value may reach."""
+        """Yield the calls that the value may reach."""
         while self._pending:
             self.solver.check_deadline()
             path, index, ahead = self._pending.popleft()
@@ -88,7 +88,7 @@ class ValueFlow:
                 self._follow_container(path, index, consumer, ahead)
 
     def _follow_item(self, path: str, container: int, ahead: int) -> None:
-        """Go on from the container's name. If that is a parameter, also from what its file passes to the function."""
+        """Continue from the container's name. If it is a parameter, also follow the arguments passed in its file."""
         form = self.solver.form(path)
         containers, variable = [container], form.expression(container)
         if isinstance(variable, ex.NameExpr):
@@ -107,7 +107,7 @@ class ValueFlow:
             self._follow_name(path, last_name(form.expression, index), scope, ahead)
 
     def _follow_result(self, path: str, scope: int, ahead: int) -> None:
-        """Go on from the function. The result of a method that syntax calls comes out of its class's instances."""
+        """Continue from the function that returns the value. For an implicitly called method, also from its class."""
         form = self.solver.form(path)
         function = form.scope(scope)
         self.add(path, function.start, ahead + ("property" not in function.flags))
@@ -136,7 +136,7 @@ class ValueFlow:
         ]
         if call.kind == "decorate" or _is_library_call(solver, path, call, targets):
             self.add(path, call_index, ahead)
-            # `map` calls its argument and hands on the results.
+            # `map` calls its argument and returns the results.
             self.add(path, call_index, max(0, ahead - 1))
         is_spread = ("", argument) in call.keywords or isinstance(solver.form(path).expression(argument), ex.SpreadExpr)
         receiving = {

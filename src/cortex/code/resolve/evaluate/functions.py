@@ -1,4 +1,4 @@
-"""What functions return, and what reading a member gives: a bound method, or the result of a property."""
+"""Evaluation of return values and member reads, which give a bound method or a property's result."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
@@ -9,12 +9,17 @@ from cortex.code.resolve.evaluate.solver import Solver, structure_query, value_q
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, is_specific, only, unite, widen
 
 
-def evaluate_bindings(solver: Solver, found: Values) -> Values:
-    """Evaluate the bindings that a look-up has found. A property stays a function."""
-    if len(found) == 1:
-        (one,) = found
-        return _evaluate_binding(solver, one) if isinstance(one, v.BindingValue) else found
-    return unite([_evaluate_binding(solver, one) if isinstance(one, v.BindingValue) else only(one) for one in found])
+def evaluate_bindings(solver: Solver, bindings: Values) -> Values:
+    """Evaluate the bindings from a lookup. Properties remain functions."""
+    if len(bindings) == 1:
+        (binding,) = bindings
+        return _evaluate_binding(solver, binding) if isinstance(binding, v.BindingValue) else bindings
+    return unite(
+        [
+            _evaluate_binding(solver, binding) if isinstance(binding, v.BindingValue) else only(binding)
+            for binding in bindings
+        ]
+    )
 
 
 def _evaluate_binding(solver: Solver, binding: v.BindingValue) -> Values:
@@ -30,9 +35,9 @@ def _evaluate_binding(solver: Solver, binding: v.BindingValue) -> Values:
     return values - functions | {v.FunctionValue(one.path, one.scope, binding.receiver, one.role) for one in functions}
 
 
-def read_bindings(solver: Solver, found: Values) -> Values:
-    """Evaluate the bindings that a look-up has found, and run the properties among them."""
-    values = evaluate_bindings(solver, found)
+def read_bindings(solver: Solver, bindings: Values) -> Values:
+    """Evaluate the bindings from a lookup, replacing properties with their results."""
+    values = evaluate_bindings(solver, bindings)
     members = [one for one in values if isinstance(one, v.FunctionValue) and is_accessor_bound(solver, one)]
     if not members:
         return values
@@ -44,28 +49,28 @@ def read_bindings(solver: Solver, found: Values) -> Values:
 
 
 def is_accessor_bound(solver: Solver, function: v.FunctionValue) -> bool:
-    """Whether reading a function runs it if it is a property. Some languages have properties outside of classes."""
+    """Check whether reading a function would run it if it were a property. Some languages have free properties."""
     return function.receiver is not None or solver.rules(function.path).implicit_extensions
 
 
 def find_protocol_methods(solver: Solver, owner: v.AbstractValue, protocol: str) -> list[v.FunctionValue]:
-    """The methods of an instance behind a piece of syntax, by a key of `LanguageRules.protocols`."""
+    """Find an instance's methods for a key of `LanguageRules.protocols`, such as `__iter__` for `iterate`."""
     if not isinstance(owner, v.InstanceValue):
         return []
     path = owner.type.path
-    found = unite(
+    bindings = unite(
         [find_defined_member(solver, owner, name, path) for name in solver.rules(path).protocols.get(protocol, ())]
     )
-    return [one for one in evaluate_bindings(solver, found) if isinstance(one, v.FunctionValue)]
+    return [one for one in evaluate_bindings(solver, bindings) if isinstance(one, v.FunctionValue)]
 
 
 def run_protocol(solver: Solver, owner: v.AbstractValue, protocol: str) -> Values:
-    """What those methods return."""
+    """Return the results of an instance's methods for a protocol."""
     return unite([find_result(solver, method) for method in find_protocol_methods(solver, owner, protocol)])
 
 
 def find_result(solver: Solver, function: v.FunctionValue) -> Values:
-    """What a function returns where the arguments of the call are not at hand."""
+    """Return a function's result without using the arguments of a specific call."""
     returned = [expression for expression, _ in list_returned_parameters(solver, function.path, function.scope)]
     result = find_own_result(solver, function.path, function.scope) | solver.evaluate_all(function.path, returned)
     return specialise(solver, result, function.receiver, {})
@@ -73,7 +78,7 @@ def find_result(solver: Solver, function: v.FunctionValue) -> Values:
 
 @value_query
 def find_own_result(solver: Solver, path: str, scope_index: int) -> Values:
-    """What a function returns, apart from the parameters that it hands back unchanged."""
+    """Return a function's result, excluding parameters that it returns unchanged."""
     scope = solver.form(path).scope(scope_index)
     declared = solver.evaluate(path, scope.declared_result) if scope.declared_result else NOTHING
     if is_final(solver, path, declared):
@@ -88,7 +93,7 @@ def find_own_result(solver: Solver, path: str, scope_index: int) -> Values:
 
 
 def is_final(solver: Solver, path: str, declared: Values) -> bool:
-    """Whether a declared type is taken as it is."""
+    """Check whether a declared type is precise enough to be used without inferring the value."""
     if solver.rules(path).static_types:
         bounds = [
             solver.evaluate(one.path, one.bound)
@@ -103,7 +108,7 @@ def is_final(solver: Solver, path: str, declared: Values) -> bool:
 
 @structure_query
 def list_returned_parameters(solver: Solver, path: str, scope_index: int) -> tuple[tuple[int, int], ...]:
-    """The returned expressions that are just a parameter, with its position. Each call gets its own argument back."""
+    """List (expression, position) for each parameter returned unchanged, so each call can get its own argument."""
     form = solver.form(path)
     scope = form.scope(scope_index)
     if scope.yields or is_final(solver, path, solver.evaluate(path, scope.declared_result)):

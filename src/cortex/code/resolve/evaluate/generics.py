@@ -1,4 +1,4 @@
-"""Turns types into instances, and fills type parameters with the types that a receiver or a call gives them."""
+"""Instantiation of types, and substitution of type parameters from a receiver or a call."""
 
 from msgspec.structs import replace
 
@@ -12,7 +12,7 @@ Inferred = dict[v.TypeVariableValue, Values]
 
 
 def instantiate(solver: Solver, path: str, types: Values, arguments: tuple[Values, ...] = ()) -> Values:
-    """The values that have one of these declared types."""
+    """Return instances of these declared types."""
     instances: set[v.AbstractValue] = set()
     for value in types:
         match value:
@@ -30,7 +30,7 @@ def instantiate(solver: Solver, path: str, types: Values, arguments: tuple[Value
 
 
 def find_receivers(solver: Solver, path: str, scope: int, kind: str = "instance") -> Values:
-    """What `this`, `Self` or `super` is in a class or an extension."""
+    """Return the values of `this`, `Self` or `super` in a class or an extension."""
     owners = find_owners(solver, path, scope)
     if not owners:
         extended = solver.evaluate(path, solver.form(path).scope(scope).extends)
@@ -44,7 +44,7 @@ def find_receivers(solver: Solver, path: str, scope: int, kind: str = "instance"
 def specialise(
     solver: Solver, values: Values, receiver: v.AbstractValue | None, inferred: Inferred, depth: int = 0
 ) -> Values:
-    """Rewrite the type of a member for the receiver from which it is read."""
+    """Substitute the type parameters in a member's type, using its receiver and the inferred types."""
     if depth > TYPE_DEPTH_MAX or (receiver is None and not inferred):
         return values
     return unite([_specialise_value(solver, value, receiver, inferred, depth) for value in values])
@@ -87,7 +87,7 @@ def _list_tuple_types(solver: Solver, value: v.TupleValue | v.LiteralValue) -> t
 
 
 def _narrow_to_receiver(solver: Solver, value: v.InstanceValue, receiver: v.AbstractValue | None) -> v.InstanceValue:
-    """A method that returns its receiver returns the subclass on which it is called."""
+    """Narrow a returned `self` to the subclass that the method is called on."""
     if isinstance(receiver, v.ClassValue):
         receiver = v.InstanceValue(receiver, "declared")
     elif isinstance(receiver, v.SuperValue):
@@ -103,7 +103,7 @@ def _find_own_argument(solver: Solver, variable: v.TypeVariableValue, receiver: 
 
 
 def _find_base_argument(solver: Solver, variable: v.TypeVariableValue, receiver: v.AbstractValue | None) -> Values:
-    """The argument that some ancestor of the receiver gives to its generic base."""
+    """Find the type argument that an ancestor of the receiver passes to its generic base."""
     if not isinstance(receiver, v.InstanceValue | v.SuperValue):
         return NOTHING
     return unite(

@@ -1,4 +1,4 @@
-"""What well-known functions outside the tree return, as `LanguageRules.library_results` describes them."""
+"""The results of well-known library functions, as described by `LanguageRules.library_results`."""
 
 from collections.abc import Callable
 
@@ -18,7 +18,7 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collec
 def find_library_result(
     solver: Solver, path: str, call: ex.CallExpr, callee: v.OutsideValue | v.UnknownValue
 ) -> Values:
-    """The result of a call whose callee is outside the tree or unknown."""
+    """Return the result of a call whose callee is external or unknown."""
     results = solver.rules(path).library_results
     name = callee.name if isinstance(callee, v.OutsideValue) else ""
     generic = last_name(solver.form(path).expression, call.callee) if call.type_arguments else ""
@@ -35,7 +35,7 @@ def find_library_result(
 
 
 def read_library_property(solver: Solver, path: str, member: ex.AttributeExpr) -> Values:
-    """The value of a member that `LanguageRules.library_properties` describes; nothing for any other."""
+    """Return the value of a member listed in `LanguageRules.library_properties`, or an empty set."""
     result = solver.rules(path).library_properties.get(member.name)
     read = ex.CallExpr(ex.OPAQUE, member.scope, member.line)
     return _RESULTS[result](_LibraryCall(solver, path, read, (member.owner,))) if result else NOTHING
@@ -47,52 +47,52 @@ class _LibraryCall:
     def __init__(self, solver: Solver, path: str, call: ex.CallExpr, operands: tuple[int, ...]) -> None:
         self.solver, self.path, self.call, self.operands = solver, path, call, operands
 
-    def operand(self, position: int) -> Values:
+    def read_operand(self, position: int) -> Values:
         return self.solver.evaluate_all(self.path, self.operands[position : position + 1 or None])
 
     def elements(self, position: int = 0) -> Values:
-        return read_elements(self.solver, self.operand(position))
+        return read_elements(self.solver, self.read_operand(position))
 
     def values(self) -> Values:
-        return read_items(self.solver, self.operand(0))
+        return read_items(self.solver, self.read_operand(0))
 
     def item(self) -> Values:
-        keys = self.operand(1)
-        items = [read_items(self.solver, self.operand(0), key) for key in list_keys(keys)]
-        return unite([*items, self.operand(2), keys & only(v.PARAMETER)])
+        keys = self.read_operand(1)
+        items = [read_items(self.solver, self.read_operand(0), key) for key in list_keys(keys)]
+        return unite([*items, self.read_operand(2), keys & only(v.PARAMETER)])
 
     def attribute(self) -> Values:
-        names = self.operand(1)
+        names = self.read_operand(1)
         members = [
-            find_members(self.solver, self.operand(0), name, self.path) if isinstance(name, str) else UNKNOWN
+            find_members(self.solver, self.read_operand(0), name, self.path) if isinstance(name, str) else UNKNOWN
             for name in list_keys(names)
         ]
-        return read_bindings(self.solver, unite(members)) | self.operand(2) | (names & only(v.PARAMETER))
+        return read_bindings(self.solver, unite(members)) | self.read_operand(2) | (names & only(v.PARAMETER))
 
-    def mapped(self) -> Values:
+    def map_elements(self) -> Values:
         trailing = [value for name, value in self.call.keywords if name == ex.TRAILING_ARGUMENT]
         functions = self.solver.evaluate_all(self.path, trailing or self.call.arguments)
         results = unite([find_result(self.solver, one) for one in functions if isinstance(one, v.FunctionValue)])
         results |= {v.InstanceValue(one, "constructed") for one in functions if isinstance(one, v.ClassValue)}
         return collect("list", results or UNKNOWN | (functions & only(v.PARAMETER)))
 
-    def pointee(self) -> Values:
+    def dereference(self) -> Values:
         return unite(
             [
                 one.elements
                 if isinstance(one, v.CollectionValue) and one.type == "pointer"
                 else run_protocol(self.solver, one, "dereference") | only(one)
-                for one in self.operand(0)
+                for one in self.read_operand(0)
             ]
         )
 
-    def dictionary(self) -> Values:
+    def build_dictionary(self) -> Values:
         entries = [
             collect("dict", self.solver.evaluate(self.path, value), only(v.ConstantValue("str", name)))
             for name, value in self.call.keywords
             if name
         ]
-        copies = frozenset(one for one in self.operand(0) if isinstance(one, v.CONTAINERS) and one.type == "dict")
+        copies = frozenset(one for one in self.read_operand(0) if isinstance(one, v.CONTAINERS) and one.type == "dict")
         return copies.union(*entries) or collect("dict", UNKNOWN, UNKNOWN)
 
 
@@ -105,18 +105,20 @@ def _find_classes(instances: Values) -> Values:
 
 
 _RESULTS: dict[LibraryResult, Callable[[_LibraryCall], Values]] = {
-    "subject": lambda call: call.operand(0),
-    "last_argument": lambda call: call.operand(-1),
-    "element": lambda call: call.elements() | call.operand(1),
+    "subject": lambda call: call.read_operand(0),
+    "last_argument": lambda call: call.read_operand(-1),
+    "element": lambda call: call.elements() | call.read_operand(1),
     "one_element": _LibraryCall.elements,
     "one_value": _LibraryCall.values,
     "keys": lambda call: collect("list", read_items(call.solver, call.elements(), 0)),
-    "first": lambda call: read_items(call.solver, call.operand(0), 0),
-    "second": lambda call: read_items(call.solver, call.operand(0), 1),
-    "flat_mapped": lambda call: collect("list", read_elements(call.solver, read_elements(call.solver, call.mapped()))),
-    "guarded": lambda call: collect("list", call.operand(0)) | UNKNOWN,
+    "first": lambda call: read_items(call.solver, call.read_operand(0), 0),
+    "second": lambda call: read_items(call.solver, call.read_operand(0), 1),
+    "flat_mapped": lambda call: collect(
+        "list", read_elements(call.solver, read_elements(call.solver, call.map_elements()))
+    ),
+    "guarded": lambda call: collect("list", call.read_operand(0)) | UNKNOWN,
     "iterator": lambda call: collect("pointer", call.elements()),
-    "pointee": _LibraryCall.pointee,
+    "pointee": _LibraryCall.dereference,
     "item": _LibraryCall.item,
     "elements": lambda call: collect("list", call.elements() or UNKNOWN),
     "values": lambda call: collect("list", call.values()),
@@ -124,11 +126,11 @@ _RESULTS: dict[LibraryResult, Callable[[_LibraryCall], Values]] = {
     "numbered": lambda call: _collect_tuples(only(v.ConstantValue("int")), call.elements()),
     "zipped": lambda call: _collect_tuples(*map(call.elements, range(len(call.operands)))),
     "arguments": lambda call: collect("list", call.solver.evaluate_all(call.path, call.call.arguments) or UNKNOWN),
-    "mapped": _LibraryCall.mapped,
-    "dictionary": _LibraryCall.dictionary,
+    "mapped": _LibraryCall.map_elements,
+    "dictionary": _LibraryCall.build_dictionary,
     "attribute": _LibraryCall.attribute,
-    "type": lambda call: _find_classes(call.operand(0)) if len(call.operands) == 1 else NOTHING,
-    "super": lambda call: frozenset(v.SuperValue(one) for one in call.operand(0) if isinstance(one, v.ClassValue)),
+    "type": lambda call: _find_classes(call.read_operand(0)) if len(call.operands) == 1 else NOTHING,
+    "super": lambda call: frozenset(v.SuperValue(one) for one in call.read_operand(0) if isinstance(one, v.ClassValue)),
     "string": lambda _: only(v.ConstantValue("str")),
     "number": lambda _: only(v.ConstantValue("int")),
 }

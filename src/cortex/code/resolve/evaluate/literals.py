@@ -1,4 +1,4 @@
-"""Reads the items of a list or dictionary that the code spells out, with those that its file stores in it later."""
+"""Evaluation of the items of a list or dictionary literal, including those that its file adds later."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
@@ -19,87 +19,87 @@ from cortex.code.resolve.evaluate.values import (
 ITEMS_MAX = 400
 _HOLDERS_MAX = 200
 
-# None stands for any key.
+# None means any key.
 ItemKey = str | int | None
 
 
 def list_keys(values: Values) -> list[ItemKey]:
-    """The constants among some values, or only None if there is anything else."""
+    """List the constant keys among the values. Return [None] if any value is not a constant."""
     constants = [value.value if isinstance(value, ConstantValue) else None for value in values]
     return [None] if None in constants or not constants else constants
 
 
 def may_match(key: ItemKey, stored_keys: Values) -> bool:
-    """Whether reading `key` may find what was stored under one of these keys."""
+    """Check whether `key` may equal one of the stored keys."""
     return key is None or any(stored is None or stored == key for stored in list_keys(stored_keys))
 
 
 @value_query
 def read_literal(solver: Solver, literal: LiteralValue, key: ItemKey) -> Values:
-    """The item under a key, or all items."""
+    """Return the item for a key, or all items if the key is None."""
     path = literal.path
     expression = solver.form(path).expression(literal.expression)
     if isinstance(expression, ex.MappingExpr):
-        found = _read_mapping(solver, path, expression, key)
+        values = _read_mapping(solver, path, expression, key)
     else:
         assert isinstance(expression, ex.SequenceExpr)
         items = expression.items[literal.start : literal.stop] if expression.ordered else expression.items
         if expression.ordered and isinstance(key, int):
             items = items[key : key + 1 or None]
-        found = solver.evaluate_all(path, items) if len(items) <= ITEMS_MAX else UNKNOWN
-    whole = LiteralValue(literal.type, path, literal.expression)
-    return widen(found | _read_stored_items(solver, whole, key if literal == whole else None))
+        values = solver.evaluate_all(path, items) if len(items) <= ITEMS_MAX else UNKNOWN
+    unsliced = LiteralValue(literal.type, path, literal.expression)
+    return widen(values | _read_stored_items(solver, unsliced, key if literal == unsliced else None))
 
 
 def _read_mapping(solver: Solver, path: str, mapping: ex.MappingExpr, key: ItemKey) -> Values:
     if len(mapping.pairs) > ITEMS_MAX:
         return UNKNOWN
-    found = []
+    value_sets = []
     for key_expression, value in reversed(mapping.pairs):
         if key_expression is None:
-            found.append(_read_spread(solver, solver.evaluate(path, value), key))
+            value_sets.append(_read_spread(solver, solver.evaluate(path, value), key))
             continue
         stored_keys = NOTHING if key is None else solver.evaluate(path, key_expression)
         if may_match(key, stored_keys):
-            found += [solver.evaluate(path, value), stored_keys & only(PARAMETER)]
+            value_sets += [solver.evaluate(path, value), stored_keys & only(PARAMETER)]
             if key is not None and list_keys(stored_keys) == [key]:
                 break
-    return unite(found)
+    return unite(value_sets)
 
 
 def _read_spread(solver: Solver, mappings: Values, key: ItemKey) -> Values:
-    found = [mappings & only(PARAMETER)]
+    value_sets = [mappings & only(PARAMETER)]
     for mapping in mappings:
         if isinstance(mapping, LiteralValue):
-            found.append(read_literal(solver, mapping, key))
+            value_sets.append(read_literal(solver, mapping, key))
         else:
-            found.append(mapping.elements if isinstance(mapping, CollectionValue) else UNKNOWN)
-    return unite(found)
+            value_sets.append(mapping.elements if isinstance(mapping, CollectionValue) else UNKNOWN)
+    return unite(value_sets)
 
 
 def _read_stored_items(solver: Solver, literal: LiteralValue, key: ItemKey) -> Values:
-    path, found = literal.path, []
+    path, value_sets = literal.path, []
     for index in _list_item_stores(solver, path, literal.expression):
         store = solver.form(path).expression(index)
         assert isinstance(store, ex.StoreItemExpr)
         owners = solver.evaluate(path, store.owner)
-        found.append(owners & only(PARAMETER))
+        value_sets.append(owners & only(PARAMETER))
         if literal in owners:
             stored_keys = NOTHING if key is None else solver.evaluate(path, store.key)
             if may_match(key, stored_keys):
-                found += [solver.evaluate(path, store.value), stored_keys & only(PARAMETER)]
-    return unite(found)
+                value_sets += [solver.evaluate(path, store.value), stored_keys & only(PARAMETER)]
+    return unite(value_sets)
 
 
 @structure_query
 def _list_item_stores(solver: Solver, path: str, literal: int) -> tuple[int, ...]:
-    """The stores into containers that have one of the names which a literal gets in its file."""
+    """List the item assignments to any name that holds the literal in its file."""
     form = solver.form(path)
     holders, stores = [literal], set()
     for holder in holders:
         for index in form.consumers(holder):
             following = [index] if isinstance(form.expression(index), _ENCLOSING) else []
-            for name, extent in _list_given_names(solver, path, holder, index):
+            for name, extent in _list_bound_names(solver, path, holder, index):
                 stores.update([one for one in form.listed(keys.ITEM_STORE + name) if one in extent])
                 following += [one for one in form.uses(name) if one in extent]
             holders.extend([one for one in following[: _HOLDERS_MAX - len(holders)] if one not in holders])
@@ -109,8 +109,8 @@ def _list_item_stores(solver: Solver, path: str, literal: int) -> tuple[int, ...
 _ENCLOSING = (ex.UnionExpr, ex.DeclaredExpr, ex.MappingExpr, ex.SequenceExpr)
 
 
-def _list_given_names(solver: Solver, path: str, value: int, consumer: int) -> list[tuple[str, range]]:
-    """The names that an assignment, or a call of a function of the same file, gives a value, and where they apply."""
+def _list_bound_names(solver: Solver, path: str, value: int, consumer: int) -> list[tuple[str, range]]:
+    """List the names that an assignment or a same-file call binds a value to, each with the range where it applies."""
     form = solver.form(path)
     expression = form.expression(consumer)
     if isinstance(expression, ex.AssignExpr | ex.StoreExpr):

@@ -1,4 +1,4 @@
-"""Looks up `owner.name`. The result may hold bindings, which `functions.read_bindings` evaluates."""
+"""Lookup of `owner.name`. The result may contain bindings, which `functions.read_bindings` evaluates."""
 
 import re
 
@@ -25,21 +25,21 @@ _Object = v.ClassValue | v.InstanceValue | v.SuperValue
 
 
 def find_members(solver: Solver, owners: Values, name: str, path: str) -> Values:
-    """The member `name` of any of the owners, as the file `path` sees it."""
+    """Find the member `name` of any of the owners, as seen from the file `path`."""
     if owners <= v.UNKNOWNS:
         return owners
     return unite([_find_member(solver, one, name, path) for owner in owners for one in _expand_type(solver, owner)])
 
 
 def find_defined_member(solver: Solver, owner: v.AbstractValue, name: str, path: str) -> Values:
-    """A member that the tree defines for a module, namespace, class or instance; otherwise nothing."""
+    """Find a member that the tree defines for a module, namespace, class or instance."""
     match owner:
         case v.ModuleValue() | v.ScopeValue():
             return find_module_member(solver, owner, name)
         case v.NamespaceValue():
             return find_namespace_member(solver, owner.name, name, path)
         case v.ClassValue() | v.InstanceValue() | v.SuperValue():
-            sites = find_class_bindings(solver, _class_of(owner), name, int(isinstance(owner, v.SuperValue)))
+            sites = find_class_bindings(solver, _get_class(owner), name, int(isinstance(owner, v.SuperValue)))
             return frozenset([v.BindingValue(*site, owner) for site in sites]) or _find_forwarded(solver, owner, name)
         case v.TypeVariableValue():
             bounds = [one for one in solver.evaluate(owner.path, owner.bound) if isinstance(one, v.InstanceValue)]
@@ -48,7 +48,7 @@ def find_defined_member(solver: Solver, owner: v.AbstractValue, name: str, path:
 
 
 def _find_forwarded(solver: Solver, owner: _Object, name: str) -> Values:
-    cls = _class_of(owner)
+    cls = _get_class(owner)
     forwards = find_class_bindings(solver, cls, ex.FORWARD, 0) if solver.rules(cls.path).overloads else ()
     return frozenset(
         v.BindingValue(*site, target)
@@ -65,7 +65,7 @@ def _expand_type(solver: Solver, owner: v.AbstractValue) -> Values | list[v.Abst
     return list_types(owner.instances) if isinstance(owner, v.AliasValue) else [owner]
 
 
-def _class_of(owner: _Object) -> v.ClassValue:
+def _get_class(owner: _Object) -> v.ClassValue:
     return owner if isinstance(owner, v.ClassValue) else owner.type
 
 
@@ -91,7 +91,7 @@ def _find_member(solver: Solver, owner: v.AbstractValue, name: str, path: str) -
 
 
 def _name_missing_member(owner: v.AbstractValue, name: str) -> Values:
-    """A folder without a file of its own may only share its name with a package outside the tree."""
+    """Treat a missing member as external if the module is only a folder, which may share an external package's name."""
     if isinstance(owner, v.ModuleValue) and not owner.rules.module_files(owner.module):
         return only(v.OutsideValue(owner.module.replace("/", ".").lstrip(".") + name))
     return UNKNOWN
@@ -105,7 +105,7 @@ def _find_builtin_member(
         return NOTHING
     is_undescribed = rules.library_types and keys.last_word(owner.type) not in rules.library_types
     if is_undescribed and isinstance(owner, v.CollectionValue) and owner.elements <= v.UNKNOWNS:
-        # Such an outside generic type may hand out, or stand for, one of its arguments.
+        # An external generic type without a description may return or wrap one of its type arguments.
         return UNKNOWN
     if (
         rules.items_are_attributes
@@ -118,7 +118,7 @@ def _find_builtin_member(
 
 @value_query
 def _find_property(solver: Solver, literal: v.LiteralValue, name: str, path: str) -> Values:
-    """A member of an object literal. What lies under a computed key does not count: it would be every member."""
+    """Find a member of an object literal. Computed keys are ignored, because they would match every member."""
     form = solver.form(literal.path)
     mapping = form.expression(literal.expression)
     assert isinstance(mapping, ex.MappingExpr)
@@ -133,7 +133,7 @@ def _find_property(solver: Solver, literal: v.LiteralValue, name: str, path: str
 
 
 def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str, name: str, path: str) -> Values:
-    """The tree's extensions of an outside type come before the type's own members."""
+    """Find a member of an external type, preferring extensions defined in the tree."""
     if solver.rules(path).static_types:
         extensions = [
             v.BindingValue(part.path, binding.expression, owner)
@@ -144,17 +144,17 @@ def _find_outside_member(solver: Solver, owner: v.AbstractValue, type_name: str,
         if extensions:
             return frozenset(extensions)
     parts = type_name.split(".")
-    # A loop such as `node = node.parent` would make ever longer names.
+    # Limit the length, because a loop such as `node = node.parent` would create ever longer names.
     if len(parts) >= solver.rules(path).outside_name_parts_max or name in parts[2:]:
         return UNKNOWN
     return only(v.OutsideValue(f"{type_name}.{name}"))
 
 
 def _find_object_member(solver: Solver, owner: _Object, name: str, path: str) -> Values:
-    cls = _class_of(owner)
+    cls = _get_class(owner)
     sites = find_class_bindings(solver, cls, name, int(isinstance(owner, v.SuperValue)))
     is_open = not solver.rules(path).static_types and not isinstance(owner, v.SuperValue)
-    if is_open and all(_assigns_null(solver, site) for site in sites):
+    if is_open and all(_is_null_assignment(solver, site) for site in sites):
         sites += _find_stores(solver, cls, name, path) or _find_in_subclasses(
             solver, owner, name, is_declared=bool(sites)
         )
@@ -169,7 +169,7 @@ def _find_object_member(solver: Solver, owner: _Object, name: str, path: str) ->
 
 
 def _choose_by_receiver(solver: Solver, owner: _Object, sites: tuple[Site, ...]) -> tuple[Site, ...]:
-    """A class and its instances may each have a method of one name, as in Ruby and JavaScript."""
+    """Choose between a class method and an instance method with the same name, as in Ruby and JavaScript."""
     if len(sites) < 2 or isinstance(owner, v.SuperValue) or solver.rules(sites[0][0]).overloads:
         return sites
     of_class = tuple(site for site in sites if "class_method" in defined_flags(solver.form(site[0]), site[1]))
@@ -178,11 +178,11 @@ def _choose_by_receiver(solver: Solver, owner: _Object, sites: tuple[Site, ...])
 
 
 def find_foreign_base(solver: Solver, cls: v.ClassValue) -> v.AbstractValue | None:
-    """The first ancestor that is outside the tree or unknown."""
+    """Find the first ancestor that is external or unknown."""
     return next((one for one in list_ancestors(solver, cls) if not isinstance(one, v.ClassValue)), None)
 
 
-def _assigns_null(solver: Solver, binding: Site) -> bool:
+def _is_null_assignment(solver: Solver, binding: Site) -> bool:
     value = assigned_expression(solver.form(binding[0]), binding[1])
     return isinstance(value, ex.ConstantExpr) and value.type == "null"
 
@@ -190,7 +190,7 @@ def _assigns_null(solver: Solver, binding: Site) -> bool:
 def _find_stores(
     solver: Solver, owner: v.ClassValue | v.LiteralValue | v.FunctionValue, name: str, asking_path: str
 ) -> tuple[Site, ...]:
-    """Assignments to `owner.name` from outside, in the owner's file or in the one that asks."""
+    """Find assignments to `owner.name` from outside the owner, in the owner's file or in `asking_path`."""
     sites = []
     for path in sorted({owner.path, asking_path}):
         for index in solver.form(path).listed(keys.STORE + name):
@@ -204,7 +204,7 @@ def _find_stores(
 
 
 def _find_in_subclasses(solver: Solver, owner: _Object, name: str, *, is_declared: bool) -> tuple[Site, ...]:
-    """A base class may use a member that only its subclasses provide."""
+    """Find a member that a base class uses but only its subclasses define."""
     if not isinstance(owner, v.InstanceValue) or owner.origin != "receiver":
         return ()
     if not is_declared and find_foreign_base(solver, owner.type) is not None:

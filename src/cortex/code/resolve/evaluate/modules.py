@@ -1,4 +1,4 @@
-"""Looks up the members of modules and namespaces, and what imports refer to."""
+"""Lookup of the members of modules and namespaces, and of the targets of imports."""
 
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -28,28 +28,28 @@ _ALIASES_MAX = 64
 
 @value_query
 def find_module_member(solver: Solver, module: ModuleValue | ScopeValue, name: str) -> Values:
-    """A module's own binding of a name, or one that it imports by wildcard, or its submodule."""
-    pending, seen, found = deque([module]), {module}, NOTHING
+    """Find a name in a module's own bindings, its wildcard imports, or its submodules."""
+    pending, seen, bindings = deque([module]), {module}, NOTHING
     while pending:
         current = pending.popleft()
         if own := _find_own_member(solver, current, name):
-            found |= own
+            bindings |= own
             pending.clear()
         for exported in list_rebinding_modules(solver, own) if own else _find_wildcard_exports(solver, current):
             if exported not in seen and not is_hidden_from_wildcard(solver, exported, name):
                 seen.add(exported)
                 pending.append(exported)
-    if found:
-        return found
+    if bindings:
+        return bindings
     if isinstance(module, ModuleValue) and (submodule := module.rules.find_submodule(module.module, name)) is not None:
         return only(ModuleValue(module.rules, submodule))
     return find_unimported(solver, module.rules, module.module, name) if isinstance(module, ModuleValue) else NOTHING
 
 
 def list_rebinding_modules(solver: Solver, bindings: Values, position: int = END_OF_FILE) -> list[ModuleValue]:
-    """The modules that a file imports by wildcard between its bindings of a name and a position, the latest first.
+    """List the modules imported by wildcard between a name's bindings and a position, latest first.
 
-    They may replace the bindings. Both count, since such an import often stands in a `try`.
+    They may replace the bindings. Both are kept, because such an import is often inside a `try`.
     """
     path, bound_at = min((one.path, one.expression) for one in bindings if isinstance(one, BindingValue))
     wildcards = solver.form(path).scope(0).wildcards if solver.rules(path).wildcards_rebind else []
@@ -63,7 +63,7 @@ def list_rebinding_modules(solver: Solver, bindings: Values, position: int = END
 
 
 def is_hidden_from_wildcard(solver: Solver, module: AbstractValue, name: str) -> bool:
-    """Whether importing everything from a module certainly leaves out a name."""
+    """Check whether a wildcard import from a module certainly excludes a name."""
     if not isinstance(module, ModuleValue) or not module.rules.export_list:
         return False
     if module.rules.export_list not in solver.form(module.module).scope(0).bindings:
@@ -74,7 +74,7 @@ def is_hidden_from_wildcard(solver: Solver, module: AbstractValue, name: str) ->
 
 @structure_query
 def _read_export_list(solver: Solver, module: ModuleValue) -> tuple[str | int | None, ...]:
-    """The names in a module's export list. None stands for those that are computed."""
+    """Return the names in a module's export list, with None for computed ones."""
     form, variable = solver.form(module.module), module.rules.export_list
     first, *others = form.scope(0).bindings[variable]
     value = assigned_expression(form, first.expression)
@@ -88,7 +88,7 @@ def _read_export_list(solver: Solver, module: ModuleValue) -> tuple[str | int | 
 
 
 def find_unimported(solver: Solver, rules: LanguageRules, path: str, name: str) -> Values:
-    """The definitions that a file sees without importing them, such as macros."""
+    """Find the definitions that a file can use without an import, such as macros."""
     files = rules.find_defining_files(path, name)
     return frozenset(
         BindingValue(file, one.expression)
@@ -116,12 +116,12 @@ def _find_own_member(solver: Solver, module: ModuleValue | ScopeValue, name: str
         for binding in final_bindings(
             solver.form(scope.path), solver.scope(scope), name, overloads=solver.rules(scope.path).overloads
         )
-        if not _imports_itself(solver, module, (scope.path, binding), name)
+        if not _is_self_import(solver, module, (scope.path, binding), name)
     )
 
 
-def _imports_itself(solver: Solver, module: ModuleValue | ScopeValue, binding: Site, name: str) -> bool:
-    """Whether a binding is `from . import name` in a package's own file, which means the submodule."""
+def _is_self_import(solver: Solver, module: ModuleValue | ScopeValue, binding: Site, name: str) -> bool:
+    """Check whether a binding is `from . import name` in a package's own file, which refers to the submodule."""
     path, index = binding
     value = assigned_expression(solver.form(path), index)
     return isinstance(value, ex.ImportExpr) and value.name == name and find_module(solver, path, value) == module
@@ -140,18 +140,18 @@ def _find_wildcard_exports(solver: Solver, module: ModuleValue | ScopeValue) -> 
 
 
 def find_module(solver: Solver, path: str, statement: ex.ImportExpr) -> ModuleValue | None:
-    """The module of the tree that an import names."""
+    """Find the module in the tree that an import names."""
     rules = solver.rules(path)
     module = rules.find_module(path, statement.specifier)
     return None if module is None else ModuleValue(rules, module)
 
 
 def find_namespace_member(solver: Solver, namespace: str, name: str, asking_path: str) -> Values:
-    """The definitions of a name in a shared namespace, or else the namespace of that name inside it."""
+    """Find a name's definitions in a shared namespace, or else the nested namespace with that name."""
     full_name = keys.join_names(namespace, name)
     is_defined = any(solver.files_mentioning(key + full_name, asking_path) for key in (keys.MEMBER, keys.FILE_MEMBER))
-    if is_defined and (found := _choose_definitions(solver, full_name, asking_path)):
-        return found
+    if is_defined and (definitions := _choose_definitions(solver, full_name, asking_path)):
+        return definitions
     return (
         only(NamespaceValue(full_name)) if solver.files_mentioning(keys.NAMESPACE + full_name, asking_path) else NOTHING
     )
@@ -159,7 +159,7 @@ def find_namespace_member(solver: Solver, namespace: str, name: str, asking_path
 
 @value_query
 def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Values:
-    """One repository may hold several programs that define the same name. Included or nearest ones count."""
+    """Choose the included or nearest definitions, because several programs in a repository may define one name."""
     sites = list(solver.listed(keys.MEMBER + full_name, asking_path))
     included, key = solver.rules(asking_path).find_included_files(asking_path), keys.FILE_MEMBER + full_name
     sites += [
@@ -170,18 +170,18 @@ def _choose_definitions(solver: Solver, full_name: str, asking_path: str) -> Val
     ]
     flags = {site: defined_flags(solver.form(site[0]), site[1]) for site in sites}
     sites = [site for site in sites if "declaration" not in flags[site]] or sites
-    rivals: dict[tuple[str, ...], list[Site]] = {}
+    by_signature: dict[tuple[str, ...], list[Site]] = {}
     for site in sites:
-        rivals.setdefault(_spell_signature(solver, site), []).append(site)
+        by_signature.setdefault(_make_signature_key(solver, site), []).append(site)
     return frozenset(
         BindingValue(*site)
-        for group in rivals.values()
+        for group in by_signature.values()
         for site in [one for one in group if one[0] in included] or _keep_nearest(group, asking_path)
     )
 
 
-def _spell_signature(solver: Solver, binding: Site) -> tuple[str, ...]:
-    """What tells overloads apart, without evaluating anything."""
+def _make_signature_key(solver: Solver, binding: Site) -> tuple[str, ...]:
+    """Build a key that distinguishes overloads, without evaluating anything."""
     form = solver.form(binding[0])
     value = assigned_expression(form, binding[1])
     if not solver.rules(binding[0]).overloads or not isinstance(value, ex.DefinitionExpr):
@@ -201,19 +201,19 @@ def _keep_nearest(sites: list[Site], asking_path: str) -> list[Site]:
         pairs = zip(site[0].split("/"), asking_path.split("/"), strict=False)
         return len(list(takewhile(lambda pair: pair[0] == pair[1], pairs)))
 
-    most = max(map(count_shared_parts, sites))
-    return [site for site in sites if count_shared_parts(site) == most]
+    shared_max = max(map(count_shared_parts, sites))
+    return [site for site in sites if count_shared_parts(site) == shared_max]
 
 
 def find_import_candidates(solver: Solver, path: str) -> Iterator[Site]:
-    """The imports whose specifier may lead to a file."""
+    """Find the imports whose specifier may refer to a file."""
     for word in dict.fromkeys(solver.rules(path).import_words(path)):
         yield from solver.listed(keys.IMPORT + word, path)
 
 
 @structure_query
 def list_aliases(solver: Solver, path: str, name: str) -> tuple[str, ...]:
-    """A name, and those that imports and top-level assignments give to whatever has that name."""
+    """List a name and the aliases that imports and top-level assignments create for it."""
     unnamed_exports = (solver.rules(path).default_export, solver.rules(path).module_value)
     pending = [(name, path if name in unnamed_exports else "")]
     for current, exporter in pending:

@@ -1,4 +1,4 @@
-"""Looks up what a name, an attribute or an import refers to."""
+"""Lookup of names, attributes and imports."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
@@ -28,23 +28,23 @@ NamedExpression = ex.NameExpr | ex.AttributeExpr | ex.StoreExpr | ex.ImportExpr
 
 
 def look_up(solver: Solver, path: str, index: int, expression: NamedExpression) -> Values:
-    """The bindings that an expression refers to, or its values where the tree has no binding for it."""
+    """Return the bindings that an expression refers to, or its values if the tree has no binding for it."""
     if isinstance(expression, ex.ImportExpr):
         return _look_up_import(solver, path, expression)
     if isinstance(expression, ex.NameExpr):
-        found = _look_up_name(solver, path, index, expression)
-        if found == UNKNOWN and expression.is_called and solver.rules(path).searches_argument_namespaces:
-            found = find_by_arguments(solver, path, index, expression.name) or found
+        bindings = _look_up_name(solver, path, index, expression)
+        if bindings == UNKNOWN and expression.is_called and solver.rules(path).searches_argument_namespaces:
+            bindings = find_by_arguments(solver, path, index, expression.name) or bindings
     else:
         owners = solver.evaluate(path, expression.owner)
-        found = find_members(solver, owners, expression.name, path)
+        bindings = find_members(solver, owners, expression.name, path)
         if solver.rules(path).overloads and (
             extensions := find_extension_functions(solver, owners, expression.name, path)
         ):
-            members = frozenset(one for one in found if isinstance(one, v.BindingValue))
+            members = frozenset(one for one in bindings if isinstance(one, v.BindingValue))
             added = NOTHING if members and not solver.rules(path).inherits_overloads else extensions - UNKNOWN
-            found = members | added | (owners & v.UNKNOWNS) or UNKNOWN
-    return select_by_use(solver, path, expression, found) if solver.rules(path).overloads else found
+            bindings = members | added | (owners & v.UNKNOWNS) or UNKNOWN
+    return select_by_use(solver, path, expression, bindings) if solver.rules(path).overloads else bindings
 
 
 def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Values:
@@ -62,23 +62,24 @@ def _look_up_import(solver: Solver, path: str, statement: ex.ImportExpr) -> Valu
             return find_members(solver, inner, statement.name, path)
     if not solver.rules(path).shared_namespaces:
         return UNKNOWN if solver.rules(path).may_be_inside(statement.specifier) else only(v.OutsideValue(full_name))
-    found = only(v.NamespaceValue(""))
+    bindings = only(v.NamespaceValue(""))
     for name in full_name.split("."):
         owners = [
-            solver.evaluate(one.path, one.expression) if isinstance(one, v.BindingValue) else only(one) for one in found
+            solver.evaluate(one.path, one.expression) if isinstance(one, v.BindingValue) else only(one)
+            for one in bindings
         ]
-        found = unite([find_defined_member(solver, owner, name, path) for owner in unite(owners)])
-    return found or only(v.OutsideValue(full_name))
+        bindings = unite([find_defined_member(solver, owner, name, path) for owner in unite(owners)])
+    return bindings or only(v.OutsideValue(full_name))
 
 
 def _import_from(solver: Solver, path: str, module: v.ModuleValue, name: str) -> Values:
     rules = module.rules
-    whole = find_module_member(solver, module, rules.module_value) if rules.module_value else NOTHING
+    module_value = find_module_member(solver, module, rules.module_value) if rules.module_value else NOTHING
     if not name:
-        return whole or only(module)
-    members = find_members(solver, evaluate_bindings(solver, whole) or only(module), name, path)
-    if whole and name == rules.default_export and all(not isinstance(one, v.BindingValue) for one in members):
-        return whole
+        return module_value or only(module)
+    members = find_members(solver, evaluate_bindings(solver, module_value) or only(module), name, path)
+    if module_value and name == rules.default_export and all(not isinstance(one, v.BindingValue) for one in members):
+        return module_value
     return members
 
 
@@ -90,22 +91,22 @@ def _look_up_name(solver: Solver, path: str, index: int, use: ex.NameExpr) -> Va
     while scope_index is not None:
         scope = form.scope(scope_index)
         if scope.kind in ("class", "extension"):
-            found = _find_in_type(solver, v.ScopeValue(path, scope_index), index, use)
+            bindings = _find_in_type(solver, v.ScopeValue(path, scope_index), index, use)
         else:
             reaching = _find_bound(solver, path, scope, use.name, position, block) if use.name in scope.bindings else []
             reaching = reaching and apply_call_order(form, scope_index, index, use, reaching)
-            found = frozenset([v.BindingValue(path, binding) for binding in reaching])
-            found = _add_rebound(solver, found, use.name, position) if found and scope.wildcards else found
-        if found and use.is_type and scope.kind not in ("module", "namespace"):
-            found = frozenset(one for one in found if _may_be_type(solver, one))
-        if not found and (scope.wildcards or scope.namespace is not None):
-            found = _find_shared(solver, path, scope, use.name, index if scope_index == use.scope else END_OF_FILE)
-        if found and use.is_called and solver.rules(path).implicit_receiver and not may_be_called(solver, found):
-            variables = variables or found
-        elif found:
-            return found
+            bindings = frozenset([v.BindingValue(path, binding) for binding in reaching])
+            bindings = _add_rebound(solver, bindings, use.name, position) if bindings and scope.wildcards else bindings
+        if bindings and use.is_type and scope.kind not in ("module", "namespace"):
+            bindings = frozenset(one for one in bindings if _may_be_type(solver, one))
+        if not bindings and (scope.wildcards or scope.namespace is not None):
+            bindings = _find_shared(solver, path, scope, use.name, index if scope_index == use.scope else END_OF_FILE)
+        if bindings and use.is_called and solver.rules(path).implicit_receiver and not may_be_called(solver, bindings):
+            variables = variables or bindings
+        elif bindings:
+            return bindings
         if scope.kind == "function":
-            # A function runs later, so it sees the scopes around it as they are at their end.
+            # A function runs later, so it sees the final state of its enclosing scopes.
             position = END_OF_FILE
         scope_index, block = scope.parent, scope.block
     return variables or _find_global(solver, path, use.name)
@@ -118,11 +119,11 @@ def _add_rebound(solver: Solver, bindings: Values, name: str, position: int) -> 
     )
 
 
-def _may_be_type(solver: Solver, found: v.AbstractValue) -> bool:
-    if not isinstance(found, v.BindingValue):
+def _may_be_type(solver: Solver, candidate: v.AbstractValue) -> bool:
+    if not isinstance(candidate, v.BindingValue):
         return True
-    form = solver.form(found.path)
-    value = assigned_expression(form, found.expression)
+    form = solver.form(candidate.path)
+    value = assigned_expression(form, candidate.expression)
     if isinstance(value, ex.DefinitionExpr):
         return form.scope(value.scope).kind != "function"
     return isinstance(value, ex.TypeExpr | ex.TypeParameterExpr | ex.ImportExpr | ex.NameExpr | ex.AttributeExpr)
@@ -133,7 +134,7 @@ def _find_bound(solver: Solver, path: str, scope: FormScope, name: str, position
     if len(bindings) == 1 and scope.namespace is None and not bindings[0].block and bindings[0].expression <= position:
         return [bindings[0].expression]
     if scope.namespace is not None:
-        # The others are found as members of the namespace, with what other files add to it.
+        # The other bindings are found as namespace members, along with those from other files.
         bindings = [binding for binding in bindings if binding.visibility != "scope"]
     if rules.overloads and scope.kind != "function":
         reaching = [binding.expression for binding in bindings]
@@ -177,17 +178,17 @@ def _find_visible_members(solver: Solver, owners: Values, name: str, path: str) 
 
 
 def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, position: int) -> Values:
-    """Look in the namespace of which a scope is a part, and then in its wildcard imports."""
+    """Look up a name in a scope's shared namespace, and then in its wildcard imports."""
     namespace = scope.namespace
     while namespace is not None:
-        if found := find_namespace_member(solver, namespace, name, path):
-            return found
+        if members := find_namespace_member(solver, namespace, name, path):
+            return members
         namespace = (namespace.rpartition(".")[0] or None) if solver.rules(path).nested_namespaces else None
     for wildcard in reversed(scope.wildcards):
         owners = solver.evaluate(path, wildcard) if wildcard < position else NOTHING
         owners = frozenset(one for one in owners if not is_hidden_from_wildcard(solver, one, name))
-        if found := _find_visible_members(solver, owners, name, path):
-            return found
+        if members := _find_visible_members(solver, owners, name, path):
+            return members
     return NOTHING
 
 
@@ -195,12 +196,12 @@ def _find_shared(solver: Solver, path: str, scope: FormScope, name: str, positio
 def _find_global(solver: Solver, path: str, name: str) -> Values:
     rules = solver.rules(path)
     for implicit in rules.implicit_modules(path):
-        if found := find_module_member(solver, v.ModuleValue(rules, implicit), name):
-            return found
-    if rules.shared_namespaces and (found := find_namespace_member(solver, "", name, path)):
-        return found
-    if found := _find_without_import(solver, path, name):
-        return found
+        if members := find_module_member(solver, v.ModuleValue(rules, implicit), name):
+            return members
+    if rules.shared_namespaces and (members := find_namespace_member(solver, "", name, path)):
+        return members
+    if members := _find_without_import(solver, path, name):
+        return members
     if (module := rules.find_global_module(path, name)) is not None:
         return only(v.ModuleValue(rules, module))
     outside_name = rules.global_name(name)
@@ -208,9 +209,9 @@ def _find_global(solver: Solver, path: str, name: str) -> Values:
 
 
 def _find_without_import(solver: Solver, path: str, name: str) -> Values:
-    """What other files make visible: by a global import, or as a macro."""
+    """Look up a name that other files provide through a global import or as a macro."""
     rules = solver.rules(path)
     for site in solver.listed(keys.GLOBAL_IMPORTS, path) if rules.shared_namespaces else ():
-        if found := _find_visible_members(solver, solver.evaluate(*site), name, path):
-            return found
+        if members := _find_visible_members(solver, solver.evaluate(*site), name, path):
+            return members
     return find_unimported(solver, rules, path, name)

@@ -1,4 +1,4 @@
-"""Picks among functions of one name by the number and the types of a call's arguments."""
+"""Overload resolution by the number and types of a call's arguments."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.keys import last_word
@@ -10,7 +10,7 @@ from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import Values
 
-# Costs of passing an argument. The same type costs 0, and a base class its distance.
+# Costs of passing an argument. The same type costs 0, and a base class costs its distance in the hierarchy.
 _NESTED_MAX = 9
 CONVERSION = 20
 _UNDECIDED = 30
@@ -21,7 +21,7 @@ _WRONG_COUNT = 100_000
 
 
 def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Values) -> Values:
-    """Drop the functions that fit a call worse than another of the same name."""
+    """Drop the functions that match a call less well than another function of the same name."""
     if (len(callees) < 2 and call.kind != "operator") or not solver.rules(path).overloads:
         return callees
     callees = select_by_arity(solver, callees, len(call.type_arguments))
@@ -33,21 +33,20 @@ def choose_overloads(solver: Solver, path: str, call: ex.CallExpr, callees: Valu
         costs = {function: _rate_function(solver, path, call, function) for function in group}
         best = min(costs.values())
         if call.kind == "operator" and group[0].receiver is None:
-            # An operator outside of classes is a candidate for every use of its symbol, so an operand must fit exactly.
+            # A free operator function is a candidate for every use of that operator, so an operand must match exactly.
             best = min(best, _UNDECIDED + _NESTED_MAX)
-        elif call.kind == "operator" and len(group) == 1 and not _is_separate(solver, group[0]):
+        elif call.kind == "operator" and len(group) == 1 and not _may_have_other_arity(solver, group[0]):
             best = min(best, _WRONG_COUNT - 1)
         callees -= {function for function in group if costs[function] > best}
     return callees
 
 
 def list_parameter_types(solver: Solver, function: v.FunctionValue) -> list[Values]:
-    """The declared types of a function's parameters."""
     return [solver.evaluate(function.path, parameter.declared) for parameter in solver.scope(function).parameters]
 
 
 def may_take_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionValue) -> bool:
-    """Whether the number of arguments suits a function, which may or may not get its receiver among them."""
+    """Check whether a function accepts this number of arguments, which may or may not include its receiver."""
     parameters, count = solver.scope(function).parameters, len(call.arguments) + len(call.keywords)
     required = sum(one.kind == "positional" and one.default is None for one in parameters)
     is_enough = count >= required or solver.rules(function.path).has_prototypes
@@ -55,7 +54,7 @@ def may_take_arguments(solver: Solver, call: ex.CallExpr, function: v.FunctionVa
 
 
 def has_rival(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool:
-    """Whether an overload with other parameters was chosen too, of which only one is really called."""
+    """Check whether another overload with different parameters matches the call equally well."""
     return any(
         isinstance(other, v.FunctionValue)
         and other != function
@@ -66,8 +65,8 @@ def has_rival(solver: Solver, function: v.FunctionValue, chosen: Values) -> bool
     )
 
 
-def _is_separate(solver: Solver, function: v.FunctionValue) -> bool:
-    """Whether a function's parameters may differ from its calls: it is static, or a prototype has its defaults."""
+def _may_have_other_arity(solver: Solver, function: v.FunctionValue) -> bool:
+    """Check whether calls may not match a function's parameters, because it is static or has a separate prototype."""
     scope = solver.scope(function)
     return "static" in scope.flags or solver.form(function.path).scope(scope.parent or 0).kind == "extension"
 
@@ -103,18 +102,18 @@ def _rate_values(solver: Solver, path: str, declared: Values, passed: Values) ->
 
 
 def _count_differences(declared: v.AbstractValue, passed: v.AbstractValue, depth: int) -> int:
-    """In how many places the type arguments of two types differ, which decides between otherwise equal overloads."""
-    wanted, given = _list_type_arguments(declared), _list_type_arguments(passed)
-    if not wanted or not given or depth >= v.TYPE_DEPTH_MAX:
+    """Count the differences between two types' arguments. This breaks ties between overloads."""
+    wanted, actual = _list_type_arguments(declared), _list_type_arguments(passed)
+    if not wanted or not actual or depth >= v.TYPE_DEPTH_MAX:
         return int(
             depth > 0
             and declared != passed
             and not isinstance(declared, v.TypeVariableValue)
             and passed not in v.UNKNOWNS
         )
-    return abs(len(wanted) - len(given)) + sum(
+    return abs(len(wanted) - len(actual)) + sum(
         min([_count_differences(one, other, depth + 1) for one in first for other in second], default=0)
-        for first, second in zip(wanted, given, strict=False)
+        for first, second in zip(wanted, actual, strict=False)
     )
 
 
@@ -128,7 +127,7 @@ def _list_type_arguments(value: v.AbstractValue) -> tuple[Values, ...]:
 
 
 def rate_argument(solver: Solver, path: str, declared: v.AbstractValue, passed: v.AbstractValue) -> int:
-    """The cost of passing a value to a parameter of a type."""
+    """Return the cost of passing a value to a parameter of the declared type."""
     if declared == passed and not isinstance(passed, v.UnknownValue):
         return 0
     if isinstance(passed, v.ClassValue) and not isinstance(declared, v.SignatureValue):

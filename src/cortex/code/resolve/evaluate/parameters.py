@@ -1,4 +1,4 @@
-"""The value of a parameter: its declared type, or else what the function's callers pass at the level below."""
+"""Evaluation of parameters from their declared type, or else from the arguments that callers pass."""
 
 from itertools import islice
 
@@ -26,7 +26,7 @@ FOLLOWED_CALLS_MAX = 60
 
 
 def evaluate_parameter(solver: Solver, path: str, _index: int, expression: ex.ParameterExpr) -> Values:
-    """The values of a parameter at the solver's level."""
+    """Return the values of a parameter at the solver's current level."""
     function = v.FunctionValue(path, expression.scope)
     scope = solver.scope(function)
     if expression.position == ex.LAMBDA_RECEIVER:
@@ -86,7 +86,7 @@ def _read_passed(solver: Solver, site: Site, function: v.FunctionValue, position
 
 
 def _list_entering_calls(solver: Solver, function: v.FunctionValue) -> tuple[Site, ...]:
-    """The calls that enter a function, or may; none where there are too many to follow."""
+    """List the certain and possible calls of a function. Return () if there are too many to follow."""
     if _is_widely_used(solver, function):
         return ()
     candidates = list(islice(CallSearch(solver, function, thorough=False).find_calls(), FOLLOWED_CALLS_MAX + 1))
@@ -114,7 +114,7 @@ def _is_widely_used(solver: Solver, function: v.FunctionValue) -> bool:
 
 
 def _read_library_elements(solver: Solver, path: str, call: ex.CallExpr) -> Values:
-    """What a library function passes to its callback: the elements of its receiver, or else of its arguments."""
+    """Return the values that a library function passes to its callback: elements of its receiver or arguments."""
     method = solver.form(path).expression(call.callee)
     owners = solver.evaluate_all(path, [method.owner] if isinstance(method, ex.AttributeExpr) else call.arguments)
     return read_elements(
@@ -123,24 +123,24 @@ def _read_library_elements(solver: Solver, path: str, call: ex.CallExpr) -> Valu
 
 
 def _infer_from_callee(solver: Solver, function: v.FunctionValue, position: int) -> Values:
-    """The type that a lambda's parameter gets from the place where the lambda is passed, assigned or returned."""
+    """Infer a lambda parameter's type from where the lambda is passed, assigned or returned."""
     path, definition = function.path, solver.scope(function).start
-    found = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
+    types = [_read_parameter_type(solver, one, position) for one in _find_declared_types(solver, path, definition)]
     for index in solver.form(path).consumers(definition):
         call = solver.form(path).expression(index)
         if not isinstance(call, ex.CallExpr) or call.kind != "call" or definition not in list_arguments(call):
             continue
         for callee in find_targets(solver, path, index):
             if isinstance(callee, v.OutsideValue):
-                found.append(_infer_from_library(solver, function, position, call, callee))
+                types.append(_infer_from_library(solver, function, position, call, callee))
             elif isinstance(callee, v.FunctionValue) and callee.role == "direct":
                 expected = _find_expected_type(solver, path, call, callee, definition)
-                found += [_read_parameter_type(solver, one, position) for one in expected]
-    return unite(found)
+                types += [_read_parameter_type(solver, one, position) for one in expected]
+    return unite(types)
 
 
 def _find_declared_types(solver: Solver, path: str, definition: int) -> Values:
-    """The declared type of the variable or result that a function becomes."""
+    """Find the declared type of the variable that a function is assigned to, or of the result it is returned as."""
     form, declared = solver.form(path), []
     for consumer in map(form.expression, form.consumers(definition)):
         if isinstance(consumer, ex.DeclaredExpr):
@@ -173,7 +173,7 @@ def _find_expected_type(solver: Solver, path: str, call: ex.CallExpr, callee: v.
 
 
 def _read_parameter_type(solver: Solver, expected: v.AbstractValue, position: int) -> Values:
-    """The type of a parameter of a function type, or of the only method of an interface."""
+    """Return the type of a parameter of a function type, or of a single-method interface."""
     if isinstance(expected, v.SignatureValue):
         return (
             expected.receiver if position == ex.LAMBDA_RECEIVER else unite(expected.parameters[position : position + 1])

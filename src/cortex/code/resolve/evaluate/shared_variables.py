@@ -1,4 +1,4 @@
-"""Variables that functions share with the scope around them, whose values depend on the order of calls."""
+"""Variables that functions share with their enclosing scope, whose values depend on the order of calls."""
 
 from collections.abc import Iterator, Sequence
 
@@ -9,10 +9,10 @@ from cortex.code.resolve.evaluate.bindings import enclosing_blocks, reaching_bin
 
 
 def apply_call_order(form: Form, owner: int, index: int, use: ex.NameExpr, reaching: list[int]) -> list[int]:
-    """Correct the assignments that reach the read at `index` of a variable of the scope `owner`.
+    """Adjust, for call order, the assignments that reach the read at `index` of a variable in the scope `owner`.
 
-    A function sees the values that the variable has where `owner` calls it, and not only the last one. A value is
-    gone once a function has certainly replaced it.
+    A function sees the variable's values at each point where `owner` calls it, not only the final value. A value is
+    dropped once a function has certainly replaced it.
     """
     bindings = form.scope(owner).bindings[use.name]
     if len(bindings) == 1 or form.scope(owner).namespace is not None:
@@ -27,7 +27,7 @@ def apply_call_order(form: Form, owner: int, index: int, use: ex.NameExpr, reach
 
 
 def _list_replacements(form: Form, bindings: Sequence[NameBinding], index: int, use: ex.NameExpr) -> Iterator[int]:
-    """The positions before a read, in its own scope, at which a function has certainly assigned the variable."""
+    """Yield the positions before a read, in its scope, at which a function has certainly assigned the variable."""
     for binding in bindings:
         if not binding.always_runs:
             continue
@@ -42,7 +42,7 @@ def _list_replacements(form: Form, bindings: Sequence[NameBinding], index: int, 
 
 
 def _list_calls(form: Form, function: int, caller: int) -> Iterator[tuple[int, int]]:
-    """The position and block of each call that the scope `caller` makes to a function by its bare name."""
+    """Yield the position and block of each call that the scope `caller` makes to a function by its bare name."""
     for index in form.uses(form.scope(function).name):
         name = form.expression(index)
         if isinstance(name, ex.NameExpr) and name.scope == caller:

@@ -1,10 +1,10 @@
-"""The context of all evaluation: one state of one tree, with its forms, its languages' rules and its memo.
+"""The evaluation context for one state of a tree: its intermediate representations, language rules and memo table.
 
-Recursive queries are memoised so that each result depends only on the tree, never on earlier queries.
+Recursive queries are memoized so that each result depends only on the tree, never on earlier queries.
 
-A query is first run exactly. If that reaches a query that is still running, it is marked cyclic, and so is every query
-that needs it. A cyclic query is then unrolled to a fixed depth, with the remaining depth as part of its key. Both
-kinds of result are pure functions of their key, so any of them may be dropped, and an interruption leaves none wrong.
+A query first runs exactly. If it reaches a query that is still running, it is marked as cyclic, and so is every query
+that depends on it. A cyclic query is then unrolled to a fixed depth, with the remaining depth in its key. Both kinds of
+result are pure functions of their key, so any can be evicted, and an interruption leaves no wrong result.
 """
 
 import time
@@ -32,15 +32,15 @@ from cortex.code.resolve.evaluate.values import (
 )
 from cortex.code.units import UnitId
 
-# A value is not followed under a name that more files mention. What it might reach stays possible.
+# A value is not tracked through a name that more files than this mention. Its calls are reported as possible.
 FOLLOWED_FILES_MAX = 20
 UNROLL_DEPTH = 14
-# Queries nested deeper are postponed and run from the bottom of the stack. Each takes up to a dozen Python frames.
+# More deeply nested queries are postponed and run on an empty stack. Each uses up to a dozen Python frames.
 STACK_QUERIES_MAX = 40
 
 RulesLookup = Callable[[str], type[LanguageRules] | None]
 Evaluators = Mapping[type[Expression], Callable[["Solver", str, int, Any], Values]]
-# An expression of a tree: its file and its index.
+# An expression in a tree, as its file path and index.
 Site = tuple[str, int]
 
 _ValueQuery = TypeVar("_ValueQuery", bound=Callable[..., Values])
@@ -54,7 +54,7 @@ _Key = tuple[Any, ...]
 
 
 def value_query(query: _ValueQuery) -> _ValueQuery:
-    """Memoise a function that returns values. Its result at level 0 serves all levels unless a parameter is in it."""
+    """Memoize a function that returns values. Its level 0 result is reused at all levels unless it has a parameter."""
 
     @wraps(query)
     def ask(solver: "Solver", *arguments: Hashable) -> Values:
@@ -67,7 +67,7 @@ def value_query(query: _ValueQuery) -> _ValueQuery:
 
 
 def structure_query(query: _TupleQuery) -> _TupleQuery:
-    """Memoise a function that returns a tuple and never follows parameters, such as the bases of a class."""
+    """Memoize a function that returns a tuple and never follows parameters, such as the bases of a class."""
 
     @wraps(query)
     def ask(solver: "Solver", *arguments: Hashable) -> Any:
@@ -77,7 +77,7 @@ def structure_query(query: _TupleQuery) -> _TupleQuery:
 
 
 class ResolutionTimeout(Exception):
-    """The deadline of the question has passed."""
+    """The query's deadline has passed."""
 
 
 class _CycleReached(Exception):
@@ -90,10 +90,11 @@ class _StackFull(Exception):
 
 
 class Solver:
-    """Runs queries: functions of the solver and of hashable arguments that return a tuple or a frozen set.
+    """The runner of queries: functions of the solver and hashable arguments that return a tuple or a frozenset.
 
-    `level` is how many times the running query may follow a parameter to its arguments. A query asks others at its own
-    level or a lower one, so no cycle spans levels. The evaluators are passed in, since each of them needs the solver.
+    `level` is how many times the running query may follow a parameter to its arguments. A query calls others only at
+    the same or a lower level, so no cycle spans levels. The evaluators are passed in because they depend on this
+    module.
     """
 
     def __init__(self, tree: TreeView, rules_for: RulesLookup, evaluators: Evaluators, cache: ResolverCache) -> None:
@@ -113,7 +114,7 @@ class Solver:
         self._form_keys: dict[str, Hashable] = {}
 
     def ask(self, query: Callable[..., Any], level: int, arguments: tuple[Hashable, ...], cut_off: object) -> Any:
-        """The result of a query, or `cut_off` where the unrolling of a cycle ends."""
+        """Return a query's result, or `cut_off` if the unrolling of a cycle has reached its depth limit."""
         key = (query, level, _EXACT, *arguments)
         result = self.table.results.get(key)
         if result is None:
@@ -132,7 +133,7 @@ class Solver:
         return result
 
     def trim_memos(self) -> None:
-        """Keep the memo tables within their budget. Postponed queries rely on the table, so none may be running."""
+        """Keep the memo tables within their budget. No query may be running, because postponed ones need the table."""
         if abs(self.table.size_bytes - self._trimmed_at_bytes) * _TRIMS_PER_BUDGET > self.cache.memo_bytes_max:
             self.cache.trim_memos(self.table)
             self._trimmed_at_bytes = self.table.size_bytes
@@ -180,7 +181,7 @@ class Solver:
 
     @value_query
     def evaluate(self, path: str, index: int) -> Values:
-        """The values that an expression may have."""
+        """Return the values that an expression may have."""
         if index == OPAQUE:
             return UNKNOWN
         expression = self.form(path).expression(index)
@@ -190,17 +191,17 @@ class Solver:
         return unite([self.evaluate(path, index) for index in indexes])
 
     def at_level(self, level: int, query: Callable[..., Values], *arguments: Hashable) -> Values:
-        """Ask a query at the running level or a lower one."""
+        """Run a query at the current level or a lower one."""
         values: Values = self.ask(getattr(query, "__wrapped__", query), level, arguments, UNKNOWN)
         return values
 
     def evaluate_directly(self, path: str, index: int) -> Values:
-        """The values of an expression without following any parameter."""
+        """Evaluate an expression without following any parameter."""
         return self.at_level(0, Solver.evaluate, path, index)
 
     @contextmanager
     def without_parameters(self) -> Iterator[None]:
-        """Work at level 0 for a while. Not for use inside a query, which has `at_level`."""
+        """Switch to level 0 temporarily. Inside a query, use `at_level` instead."""
         level, self.level = self.level, 0
         try:
             yield
@@ -208,7 +209,7 @@ class Solver:
             self.level = level
 
     def form(self, path: str) -> Form:
-        """The form of a file; an empty one if it has none."""
+        """Return a file's intermediate representation, or an empty one if it has none."""
         key = self._form_keys.get(path)
         if key is None:
             key = self._form_keys[path] = self.tree.form_key(path)
@@ -239,11 +240,11 @@ class Solver:
         return UnitId(path, self.form(path).scope(scope).unit)
 
     def files_mentioning(self, key: str, asking_path: str) -> tuple[str, ...]:
-        """The files with a key that are in the asking file's family of languages, in order."""
+        """Return the sorted files that have a key and are in the same language family as `asking_path`."""
         return self._find_files(key, self.rules(asking_path).family)
 
     def listed(self, key: str, asking_path: str) -> Iterator[Site]:
-        """The expressions under a key in all of those files."""
+        """Yield the expressions indexed under a key, in all files from `files_mentioning`."""
         for path in self.files_mentioning(key, asking_path):
             self.check_deadline()
             for index in self.form(path).listed(key):

@@ -1,4 +1,4 @@
-"""What a call enters."""
+"""Resolution of the targets of a call."""
 
 from msgspec.structs import replace
 
@@ -25,7 +25,7 @@ _FUNCTION_ARGUMENTS = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr)
 
 @value_query
 def find_targets(solver: Solver, path: str, index: int) -> Values:
-    """The functions, classes, outside names and unknowns that a call, or an access to a property, reaches."""
+    """Find the functions, classes, external names and unknowns that a call or property access reaches."""
     call = solver.form(path).expression(index)
     if isinstance(call, ex.NameExpr | ex.AttributeExpr | ex.StoreExpr):
         return _find_accessors(solver, path, index, call)
@@ -90,13 +90,13 @@ def _enter(solver: Solver, callee: v.AbstractValue) -> Values:
 
 @value_query
 def find_constructors(solver: Solver, instance: v.InstanceValue | v.SuperValue) -> Values:
-    """The constructors that make an instance: those in the tree, or else that of an outside base."""
+    """Find an instance's constructors in the tree, or else the constructor of its external base."""
     path = instance.type.path
     rules = solver.rules(path)
-    found = evaluate_bindings(
+    members = evaluate_bindings(
         solver, unite([find_defined_member(solver, instance, name, path) for name in rules.constructors])
     )
-    if constructors := frozenset(one for one in found if isinstance(one, v.FunctionValue)):
+    if constructors := frozenset(one for one in members if isinstance(one, v.FunctionValue)):
         return constructors
     base = find_foreign_base(solver, instance.type)
     if isinstance(base, v.OutsideValue) and not base.name.startswith("<") and rules.constructors:
@@ -105,7 +105,7 @@ def find_constructors(solver: Solver, instance: v.InstanceValue | v.SuperValue) 
 
 
 def _find_callbacks(solver: Solver, path: str, call: ex.CallExpr, targets: Values) -> Values:
-    """The functions that a call hands to code which is not followed."""
+    """Find the functions that a call passes to unanalyzed code."""
     form = solver.form(path)
     names = {one.name for one in targets if isinstance(one, v.OutsideValue)}
     if isinstance(method := form.expression(call.callee), ex.AttributeExpr):
@@ -126,7 +126,7 @@ def _find_callbacks(solver: Solver, path: str, call: ex.CallExpr, targets: Value
 
 
 def _find_named_functions(solver: Solver, path: str, index: int) -> Values:
-    """The functions that an argument defines or names, in the role `passed`. Other arguments are not evaluated."""
+    """Return the functions that an argument defines or names, with the role `passed`. Skip other arguments."""
     argument = solver.form(path).expression(index)
     if isinstance(argument, ex.NameExpr) and is_computed_variable(solver.form(path), argument):
         return NOTHING

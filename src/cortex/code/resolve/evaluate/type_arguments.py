@@ -1,4 +1,4 @@
-"""Applies type arguments to classes, aliases and the generic types of a library."""
+"""Application of type arguments to classes, aliases and generic library types."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form.keys import last_word
@@ -12,7 +12,7 @@ _ALIAS_PARAMETERS_MAX = 8
 
 
 def apply_type_arguments(solver: Solver, path: str, types: Values, arguments: tuple[Values, ...]) -> Values:
-    """The instances of some types with these arguments."""
+    """Return instances of the types with these type arguments."""
     return (
         unite([_apply(solver, path, one, arguments) for one in select_by_arity(solver, types, len(arguments))])
         or UNKNOWN
@@ -20,7 +20,7 @@ def apply_type_arguments(solver: Solver, path: str, types: Values, arguments: tu
 
 
 def select_by_arity(solver: Solver, types: Values, count: int) -> Values:
-    """`Task` and `Task<T>` may be two classes."""
+    """Select classes by their number of type parameters, because `Task` and `Task<T>` may be different classes."""
     classes = {one for one in types if isinstance(one, v.ClassValue)}
     others = {one for one in classes if solver.scope(one).type_parameters != count}
     return types if others == classes else types - others
@@ -39,14 +39,15 @@ def _apply(solver: Solver, path: str, generic: v.AbstractValue, arguments: tuple
 
 
 def build_library_type(name: str, shape: LibraryShape | None, arguments: tuple[Values, ...]) -> Values:
-    """An instance of an outside generic type. One of no known shape is a collection of anything."""
+    """Build an instance of an external generic type. An unknown shape gives a collection of unknown values."""
     match shape:
         case "wrapper":
             return arguments[0]
         case "list" | "pointer":
             return v.collect(name if shape == "list" else shape, arguments[0])
         case "map" if len(arguments) > 1:
-            # The keys of a collection are what a loop over it gives, which in these languages are the entries.
+            # A collection's `keys` are the values that iteration yields. In these languages, those are the map's
+            # entries.
             return v.collect(name, arguments[1], only(v.TupleValue("tuple", arguments[:2])))
         case "tuple":
             return only(v.TupleValue(name, arguments))

@@ -1,4 +1,4 @@
-"""What an expression may evaluate to."""
+"""The abstract values that an expression can evaluate to."""
 
 from collections.abc import Iterable
 from typing import Literal
@@ -19,7 +19,7 @@ Values = frozenset[AbstractValue]
 
 
 class UnknownValue(AbstractValue, frozen=True):
-    """Anything. One that comes from a parameter may be known at a higher level."""
+    """An unknown value. If it comes from a parameter, a higher solver level may resolve it."""
 
     from_parameter: bool
 
@@ -38,7 +38,7 @@ class ConstantValue(AbstractValue, frozen=True):
 class FunctionValue(AbstractValue, frozen=True):
     """A function, with the class or instance from which it was read.
 
-    Its role says how a call reaches it: `wrapped` by a decorator, `transparent` where that wrapper stands for it, as
+    `role` is how a call reaches it: `wrapped` by a decorator, through a `transparent` wrapper that represents it, as
     the `callback` of a library function, or `passed` to code that may or may not call it.
     """
 
@@ -54,7 +54,7 @@ class ClassValue(AbstractValue, frozen=True, order=True):
 
 
 class InstanceValue(AbstractValue, frozen=True):
-    """An instance with its type arguments. Unless it was seen `constructed`, it may be of a subclass."""
+    """An instance with its type arguments. Unless its origin is `constructed`, it may be of a subclass."""
 
     type: ClassValue
     origin: Literal["constructed", "declared", "receiver"]
@@ -75,13 +75,13 @@ class TypeVariableValue(AbstractValue, frozen=True):
 
 
 class AliasValue(AbstractValue, frozen=True):
-    """A type that is known by its instances."""
+    """A type, represented by its instances."""
 
     instances: Values
 
 
 class SignatureValue(AbstractValue, frozen=True):
-    """Some function of a declared type."""
+    """A function of which only the declared type is known."""
 
     parameters: tuple[Values, ...]
     result: Values
@@ -131,7 +131,7 @@ class TupleValue(AbstractValue, frozen=True):
 
 
 class BindingValue(AbstractValue, frozen=True):
-    """What looking up a name finds: an assignment that has not been evaluated yet, and what it was read from."""
+    """The result of a name lookup: an assignment that is not evaluated yet, and the receiver it was read from."""
 
     path: str
     expression: int
@@ -148,24 +148,23 @@ CONTAINERS = (LiteralValue, CollectionValue, TupleValue)
 
 
 def only(value: AbstractValue) -> Values:
-    """The set of one value."""
+    """Return a set with one value."""
     return frozenset((value,))
 
 
 def unite(sets: Iterable[Values]) -> Values:
-    """The union of sets of values."""
     return NOTHING.union(*sets)
 
 
 def widen(values: Values) -> Values:
-    """Bound a set: first forget the values of its constants, then all of it."""
+    """Limit a set's size. First drop the values of its constants, and if that is not enough, return UNKNOWN."""
     if len(values) > VALUES_MAX:
         values = frozenset(ConstantValue(one.type) if isinstance(one, ConstantValue) else one for one in values)
     return values if len(values) <= VALUES_MAX else UNKNOWN
 
 
 def is_specific(declared: Values, depth: int = 0) -> bool:
-    """Whether a declared type says enough that the values which it is given need not be followed."""
+    """Check whether a declared type is precise enough that assigned values need not be tracked."""
     for value in declared:
         if isinstance(value, UnknownValue | SignatureValue | TypeVariableValue):
             return False
@@ -175,5 +174,5 @@ def is_specific(declared: Values, depth: int = 0) -> bool:
 
 
 def collect(type_name: str, elements: Values, keys: Values | None = None) -> Values:
-    """A collection of these elements. If they depend on a parameter it does too, so that higher levels look again."""
+    """Build a collection of these elements. If they depend on a parameter, add PARAMETER so higher levels retry."""
     return only(CollectionValue(type_name, widen(elements), keys)) | (elements & only(PARAMETER))

@@ -1,4 +1,4 @@
-"""Finds the members that a type gets from elsewhere: extension functions, and functions stored in its fields."""
+"""Lookup of members that a type gets from elsewhere: extension functions, and functions stored in its fields."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
@@ -14,11 +14,11 @@ _RECEIVERS = (v.InstanceValue, v.OutsideValue, v.ConstantValue, v.TypeVariableVa
 
 
 def find_extension_functions(solver: Solver, owners: Values, name: str, path: str) -> Values:
-    """The functions of a name whose receiver takes one of the owners. An unknown stands for those that may."""
+    """Find the extension functions of a name that accept one of the owners. Uncertain matches give an unknown."""
     files = solver.files_mentioning(keys.RECEIVER + name, path)
     if not files:
         return NOTHING
-    found = unite(
+    functions = unite(
         [
             _bind_receiver(solver, function, owner)
             for function in _list_extension_functions(solver, name, files[0])
@@ -27,12 +27,12 @@ def find_extension_functions(solver: Solver, owners: Values, name: str, path: st
             if isinstance(owner, _RECEIVERS) and owner != v.NULL
         ]
     )
-    return found - UNKNOWN or found
+    return functions - UNKNOWN or functions
 
 
 @structure_query
 def _list_extension_functions(solver: Solver, name: str, path: str) -> tuple[v.ScopeValue, ...]:
-    """Left out are those in an extension of a class of the tree, which are ordinary members of it."""
+    """List the extension functions of a name, except those that are ordinary members of a class in the tree."""
     functions = []
     for function in listed_scopes(solver, keys.RECEIVER + name, path):
         parent = solver.scope(function).parent or 0
@@ -55,7 +55,7 @@ def _bind_receiver(solver: Solver, function: v.ScopeValue, owner: v.AbstractValu
         cost = rate_argument(
             solver, function.path, _replace_by_bound(solver, declared), _replace_by_bound(solver, owner)
         )
-        # How outside types derive from each other is not known.
+        # The inheritance between external types is unknown.
         is_derived = isinstance(owner, v.InstanceValue) and find_foreign_base(solver, owner.type) is not None
         if isinstance(declared, v.OutsideValue) and cost >= CONVERSION:
             result |= UNKNOWN if cost < MISMATCH or is_derived else NOTHING
@@ -65,7 +65,7 @@ def _bind_receiver(solver: Solver, function: v.ScopeValue, owner: v.AbstractValu
 
 
 def find_by_arguments(solver: Solver, path: str, callee: int, name: str) -> Values:
-    """The functions of a name in the namespaces of the classes that a call passes."""
+    """Find the functions of a name in the namespaces of a call's argument classes (argument-dependent lookup)."""
     calls = [
         one
         for one in map(solver.form(path).expression, solver.form(path).consumers(callee))
@@ -87,7 +87,7 @@ def _replace_by_bound(solver: Solver, value: v.AbstractValue) -> v.AbstractValue
 
 @value_query
 def find_stored_functions(solver: Solver, path: str, binding: int) -> Values:
-    """What the tree stores in a field whose type is that of a function."""
+    """Find the functions that the tree assigns to a field of function type."""
     field = solver.form(path).expression(binding)
     if not isinstance(field, ex.AssignExpr) or len(solver.files_mentioning(field.name, path)) > FOLLOWED_FILES_MAX:
         return NOTHING

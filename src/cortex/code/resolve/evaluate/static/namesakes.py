@@ -1,4 +1,4 @@
-"""Picks among a type, a variable, a function and a prototype of one name, by how the name is used."""
+"""Selection among a type, variable, function and prototype with the same name, based on how the name is used."""
 
 from typing import Literal
 
@@ -17,10 +17,10 @@ _Role = Literal["type", "function", "prototype", "variable", "import"]
 
 
 def select_by_use(
-    solver: Solver, path: str, use: ex.NameExpr | ex.AttributeExpr | ex.StoreExpr, found: Values
+    solver: Solver, path: str, use: ex.NameExpr | ex.AttributeExpr | ex.StoreExpr, bindings: Values
 ) -> Values:
-    """Those of the bindings that suit a use; all of them if none does."""
-    roles = {one: _find_role(solver, one) for one in found}
+    """Select the bindings that suit a use, or all of them if none does."""
+    roles = {one: _find_role(solver, one) for one in bindings}
     # In a language without constructors, a type is rarely a value.
     types: tuple[_Role, ...] = ("type",) if solver.rules(path).constructors else ()
     wanted: tuple[_Role, ...] = ("variable", *types, "import")
@@ -29,14 +29,14 @@ def select_by_use(
     elif not isinstance(use, ex.StoreExpr) and use.is_called:
         wanted = ("function", *types, "import")
     for choice in (wanted, ("function",)):
-        if chosen := frozenset(one for one in found if roles[one] in choice):
+        if chosen := frozenset(one for one in bindings if roles[one] in choice):
             return chosen
-    prototypes = [one for one in found if roles[one] == "prototype" and isinstance(one, v.BindingValue)]
-    return v.unite([_find_qualified_definitions(solver, one) for one in prototypes]) or found
+    prototypes = [one for one in bindings if roles[one] == "prototype" and isinstance(one, v.BindingValue)]
+    return v.unite([_find_qualified_definitions(solver, one) for one in prototypes]) or bindings
 
 
 def find_declared_function(solver: Solver, prototype: v.FunctionValue) -> v.FunctionValue:
-    """The definition that belongs to a prototype; the prototype itself if the tree has none."""
+    """Find the definition for a prototype, or return the prototype if the tree has none."""
     path, scope = prototype.path, solver.scope(prototype)
     namespace = solver.form(path).scope(scope.parent or 0).namespace
     owners = find_owners(solver, path, scope.parent or 0) if namespace is None else [v.NamespaceValue(namespace)]
@@ -53,8 +53,8 @@ def find_declared_function(solver: Solver, prototype: v.FunctionValue) -> v.Func
     return v.FunctionValue(*min(matches)) if matches else prototype
 
 
-def may_be_called(solver: Solver, found: Values) -> bool:
-    """Whether a call may mean one of these bindings. A variable that holds no function does not hide a method."""
+def may_be_called(solver: Solver, bindings: Values) -> bool:
+    """Check whether any of these bindings is callable. A variable that holds no function does not shadow a method."""
     return any(
         not isinstance(one, v.BindingValue)
         or _find_role(solver, one) != "variable"
@@ -62,15 +62,15 @@ def may_be_called(solver: Solver, found: Values) -> bool:
             isinstance(value, v.FunctionValue | v.SignatureValue | v.TypeVariableValue)
             for value in solver.evaluate_directly(one.path, one.expression)
         )
-        for one in found
+        for one in bindings
     )
 
 
-def _find_role(solver: Solver, found: v.AbstractValue) -> _Role:
-    if not isinstance(found, v.BindingValue):
+def _find_role(solver: Solver, binding: v.AbstractValue) -> _Role:
+    if not isinstance(binding, v.BindingValue):
         return "import"
-    form = solver.form(found.path)
-    match assigned_expression(form, found.expression):
+    form = solver.form(binding.path)
+    match assigned_expression(form, binding.expression):
         case ex.DefinitionExpr(scope=index):
             scope = form.scope(index)
             if scope.kind != "function":
@@ -88,7 +88,7 @@ def _find_role(solver: Solver, found: v.AbstractValue) -> _Role:
 
 
 def _find_qualified_definitions(solver: Solver, prototype: v.BindingValue) -> Values:
-    """The definitions `void space::name() {}` of a function that a namespace only declares."""
+    """Find definitions like `void space::name() {}` for a function that a namespace only declares."""
     assignment = solver.form(prototype.path).expression(prototype.expression)
     assert isinstance(assignment, ex.AssignExpr)
     namespace = solver.form(prototype.path).scope(assignment.scope).namespace
