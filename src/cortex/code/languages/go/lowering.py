@@ -84,7 +84,7 @@ class GoLowering(ExpressionLowering):
         flags: list[ScopeFlag] = ["structural"] if kind == "interface" else []
         statement, body = find_declaration(node), None if kind == "type" else definition.child(1)
         with self.builder.type_definition(kind, self.text(name), statement, name, body, flags) as value:
-            self.describe(self.builder.unit, statement)
+            self.set_metadata(self.builder.unit, statement)
             self.lower_field(node, "type_parameters")
             if kind == "struct":
                 self.lower_children(body)
@@ -124,9 +124,9 @@ class GoLowering(ExpressionLowering):
 
     def declare_unit(self, kind: str, name: Node, value: int, node: Node) -> None:
         statement = find_declaration(node)
-        self.describe(self.builder.variable(kind, self.text(name), value, statement, name), statement)
+        self.set_metadata(self.builder.variable(kind, self.text(name), value, statement, name), statement)
 
-    def describe(self, unit: Unit, node: Node) -> None:
+    def set_metadata(self, unit: Unit, node: Node) -> None:
         unit.docstring = read_doc_comment(self.source, node)
         unit.exported = unit.name[:1].isupper()
 
@@ -291,7 +291,7 @@ class GoLowering(ExpressionLowering):
     def _lower_function(self, node: Node, kind: str, name: str) -> int:
         builder, body, result = self.builder, node.child_by_field_name("body"), node.child_by_field_name("result")
         with builder.function(kind, name, node, node.child_by_field_name("name"), body) as value:
-            self.describe(builder.unit, node)
+            self.set_metadata(builder.unit, node)
             self.lower_field(node, "type_parameters")
             builder.declare_result(self.lower(result), self.text(result))
             for receiver, declaration in self.list_parameters(node.child_by_field_name("receiver")):

@@ -50,18 +50,18 @@ class _LibraryCall:
     def read_operand(self, position: int) -> Values:
         return self.solver.evaluate_all(self.path, self.operands[position : position + 1 or None])
 
-    def elements(self, position: int = 0) -> Values:
+    def read_elements(self, position: int = 0) -> Values:
         return read_elements(self.solver, self.read_operand(position))
 
-    def values(self) -> Values:
+    def read_values(self) -> Values:
         return read_items(self.solver, self.read_operand(0))
 
-    def item(self) -> Values:
+    def read_item(self) -> Values:
         keys = self.read_operand(1)
         items = [read_items(self.solver, self.read_operand(0), key) for key in list_keys(keys)]
         return unite([*items, self.read_operand(2), keys & only(v.PARAMETER)])
 
-    def attribute(self) -> Values:
+    def read_attribute(self) -> Values:
         names = self.read_operand(1)
         members = [
             find_members(self.solver, self.read_operand(0), name, self.path) if isinstance(name, str) else UNKNOWN
@@ -107,28 +107,28 @@ def _find_classes(instances: Values) -> Values:
 _RESULTS: dict[LibraryResult, Callable[[_LibraryCall], Values]] = {
     "subject": lambda call: call.read_operand(0),
     "last_argument": lambda call: call.read_operand(-1),
-    "element": lambda call: call.elements() | call.read_operand(1),
-    "one_element": _LibraryCall.elements,
-    "one_value": _LibraryCall.values,
-    "keys": lambda call: collect("list", read_items(call.solver, call.elements(), 0)),
+    "element": lambda call: call.read_elements() | call.read_operand(1),
+    "one_element": _LibraryCall.read_elements,
+    "one_value": _LibraryCall.read_values,
+    "keys": lambda call: collect("list", read_items(call.solver, call.read_elements(), 0)),
     "first": lambda call: read_items(call.solver, call.read_operand(0), 0),
     "second": lambda call: read_items(call.solver, call.read_operand(0), 1),
     "flat_mapped": lambda call: collect(
         "list", read_elements(call.solver, read_elements(call.solver, call.map_elements()))
     ),
     "guarded": lambda call: collect("list", call.read_operand(0)) | UNKNOWN,
-    "iterator": lambda call: collect("pointer", call.elements()),
+    "iterator": lambda call: collect("pointer", call.read_elements()),
     "pointee": _LibraryCall.dereference,
-    "item": _LibraryCall.item,
-    "elements": lambda call: collect("list", call.elements() or UNKNOWN),
-    "values": lambda call: collect("list", call.values()),
-    "pairs": lambda call: _collect_tuples(call.elements(), call.values()),
-    "numbered": lambda call: _collect_tuples(only(v.ConstantValue("int")), call.elements()),
-    "zipped": lambda call: _collect_tuples(*map(call.elements, range(len(call.operands)))),
+    "item": _LibraryCall.read_item,
+    "elements": lambda call: collect("list", call.read_elements() or UNKNOWN),
+    "values": lambda call: collect("list", call.read_values()),
+    "pairs": lambda call: _collect_tuples(call.read_elements(), call.read_values()),
+    "numbered": lambda call: _collect_tuples(only(v.ConstantValue("int")), call.read_elements()),
+    "zipped": lambda call: _collect_tuples(*map(call.read_elements, range(len(call.operands)))),
     "arguments": lambda call: collect("list", call.solver.evaluate_all(call.path, call.call.arguments) or UNKNOWN),
     "mapped": _LibraryCall.map_elements,
     "dictionary": _LibraryCall.build_dictionary,
-    "attribute": _LibraryCall.attribute,
+    "attribute": _LibraryCall.read_attribute,
     "type": lambda call: _find_classes(call.read_operand(0)) if len(call.operands) == 1 else NOTHING,
     "super": lambda call: frozenset(v.SuperValue(one) for one in call.read_operand(0) if isinstance(one, v.ClassValue)),
     "string": lambda _: only(v.ConstantValue("str")),
