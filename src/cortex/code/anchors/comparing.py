@@ -59,7 +59,6 @@ class CodeComparer:
         return self.is_same(UnitVersion(record.path, *cited), placed)
 
     def is_same(self, former: UnitVersion, placed: PlacedUnit) -> bool:
-        """Check whether a symbol in the tree has the same code as an earlier version."""
         has_same_text = former.unit.body_hash == placed.unit.body_hash
         before, after = self._hash(former), self._hash(self._locate(placed))
         if before is None or after is None:

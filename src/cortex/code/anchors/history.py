@@ -33,7 +33,6 @@ _traces: WeakKeyDictionary[Workspace, dict[tuple[AnchorRecord, str], UnitTrace]]
 
 
 def trace_unit(reader: UnitReader, record: AnchorRecord) -> UnitTrace:
-    """Follow a record's symbol through history up to the tree's commit."""
     git, head = reader.workspace.trees.git, reader.tree.head.commit
     if not (git and head and record.name and record.commit != head and reader.has_commit(record.commit)):
         return UnitTrace(record)
@@ -64,7 +63,6 @@ def _follow_moves(reader: UnitReader, git: Git, record: AnchorRecord, head: str)
 
 
 def _find_removal(reader: UnitReader, git: Git, record: AnchorRecord, head: str) -> str | None:
-    """Find the commit that removed the symbol from the cited file."""
     span, path = f"{record.commit}..{head}", f":(literal){record.path}"
     commits = git.run("rev-list", "--first-parent", "--reverse", span, "--", path).split()
     position = bisect_left(commits, x=True, key=lambda commit: _cite_at(reader, git, record, commit) is None)

@@ -76,7 +76,6 @@ class UnitReader:
         return _cut_body(self._read_source(placed.path), placed.unit)
 
     def is_secret(self, path: str) -> bool:
-        """Check whether a file holds secrets, judging by its name or content."""
         return is_secret_file(path) or is_secret_file(path, self._read_source(path))
 
     def list_units_at(self, path: str, blob: str) -> list[Unit]:
@@ -84,7 +83,6 @@ class UnitReader:
         return self.list_former_units(path, blob) or [_make_file_unit(blob)]
 
     def has_left(self, record: AnchorRecord) -> bool:
-        """Check whether the cited file no longer has a symbol with the cited name."""
         entry = self.tree.files.get(record.path)
         if entry and entry.blob == record.blob:
             return False

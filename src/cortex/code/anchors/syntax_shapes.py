@@ -278,7 +278,6 @@ def _fold_line_break(match: re.Match[str]) -> str:
 
 
 def _join_strings(parts: list[Shape]) -> list[Shape]:
-    """Join Python's adjacent string literals."""
     joined: list[Shape] = []
     for part in parts:
         last = joined[-1] if joined else ""

@@ -101,7 +101,6 @@ def assess_impact(inquiry: Inquiry, question: AssessImpact) -> CallReport:
 
 
 def find_tests(inquiry: Inquiry, question: FindTests) -> CallReport:
-    """Find the tests that reach the symbols, and the commands that run them."""
     spread = _trace_impact(inquiry, question.name, question.depth, ITEMS_MAX)
     return _report_tests(inquiry, question, spread, _select_tests(inquiry, spread), None)
 

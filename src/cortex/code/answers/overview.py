@@ -175,7 +175,6 @@ def _read_ranking(db: Tx, revision: str) -> bytes | None:
 
 
 def _store_ranking(db: Tx, revision: str, definitions: bytes) -> None:
-    """Store a ranking, and delete the oldest beyond the limit."""
     with transaction(db) as tx:
         tx.execute("INSERT OR REPLACE INTO ranking (revision, definitions) VALUES (?, ?)", (revision, definitions))
         tx.execute("DELETE FROM ranking WHERE id <= last_insert_rowid() - ?", (_RANKINGS_MAX,))

@@ -40,17 +40,14 @@ def is_test_file(path: str) -> bool:
 
 
 def is_test_code(path: str) -> bool:
-    """Check whether a file contains tests or test helpers."""
     return is_test_file(path) or _TEST_FOLDER.search(path) is not None
 
 
 def is_fixture(unit: Unit) -> bool:
-    """Check whether a symbol is a pytest fixture."""
     return any("fixture" in name and "usefixtures" not in name for name in unit.decorators)
 
 
 def is_test_case(path: str, unit: Unit) -> bool:
-    """Check whether a test runner would run the symbol as a test."""
     if unit.kind not in CALLABLE_KINDS or is_fixture(unit):
         return False
     is_named = _TEST_NAME.match(unit.name) is not None and is_test_code(path)

@@ -82,7 +82,6 @@ def format_graph(graph: CodeGraph) -> list[str]:
 
 
 def select_graph_json(graph: CodeGraph) -> object:
-    """Return the part of a graph that `--json` prints."""
     return graph if graph.calls is None else graph.calls
 
 

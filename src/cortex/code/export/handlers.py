@@ -33,7 +33,6 @@ INLINE_PAGE_SECONDS = 2.0
 
 
 def read_stamps(ctx: JobContext, job: jobs.ReadExportStamps) -> jobs.ExportStamps:
-    """Refresh the tree and return its change stamps."""
     return ask_tree(ctx, job, _make_stamps)
 
 

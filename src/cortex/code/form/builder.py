@@ -372,7 +372,6 @@ class FormBuilder:
         self.scope.wildcards.append(owner)
 
     def store(self, owner: int, name: str, value: int, node: Node) -> None:
-        """Add `owner.name = value`."""
         index = self._add(ex.StoreExpr(name, self.scope_index, node.start_point[0] + 1, owner, value), value)
         self._lists[name].append(index)
         receiver_type = self._find_receiver_type(self.expressions[owner])
@@ -401,7 +400,6 @@ class FormBuilder:
             block.end, self.block_index = len(self.expressions), block.parent
 
     def count_branch(self) -> None:
-        """Add one to the cyclomatic complexity of the open symbol."""
         self.units[self.scope.unit].complexity += 1
 
     def move_to(self, scope: int, block: int) -> None:

@@ -36,7 +36,6 @@ def import_words(specifier: str) -> list[str]:
 
 
 def join_names(outer: str, name: str) -> str:
-    """Join two dotted names, either of which may be empty."""
     return f"{outer}.{name}" if outer and name else outer or name
 
 

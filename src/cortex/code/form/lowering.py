@@ -39,7 +39,6 @@ class Lowering:
         self._skipped_lines: list[int] = []
 
     def run(self, root: Node) -> ParsedFile:
-        """Lower the file whose syntax tree is `root`."""
         self.lower(root)
         while self._postponed:
             node, scope, block = self._postponed.popleft()
@@ -73,11 +72,9 @@ class Lowering:
         return OPAQUE
 
     def lower_field(self, node: Node, field: str) -> int:
-        """Lower the child in a field, which may be missing."""
         return self.lower(node.child_by_field_name(field))
 
     def lower_children(self, node: Node | None) -> None:
-        """Lower the children of a node for their effects."""
         if node is not None:
             for child in node.named_children:
                 self.lower(child)
@@ -94,7 +91,6 @@ class Lowering:
         return value
 
     def lower_name(self, node: Node) -> int:
-        """Lower an identifier."""
         return self.builder.name(self.source[node.start_byte : node.end_byte].decode("utf-8", "replace"), node)
 
     def lower_block(self, node: Node | None) -> None:
@@ -115,7 +111,6 @@ class Lowering:
         return "" if node is None else self.source[node.start_byte : node.end_byte].decode("utf-8", "replace")
 
     def field_text(self, node: Node, field: str) -> str:
-        """Return the source of the child in a field."""
         return self.text(node.child_by_field_name(field))
 
 

@@ -74,7 +74,6 @@ def read_units(db: Tx, blob: int) -> list[Unit]:
 
 
 def read_form(db: Tx, blob: int) -> bytes:
-    """Read the intermediate representation of a parsed blob."""
     return _read_column(db, "form", blob)
 
 

@@ -61,7 +61,6 @@ def describe_unit(unit: Unit, source: bytes) -> str:
 
 
 def encode_kind(kind: str) -> int:
-    """Return the number that represents a symbol kind in a record."""
     return zlib.crc32(kind.encode())
 
 

@@ -100,7 +100,6 @@ class ParserPool:
             parser.close()
 
     def close_if_idle(self) -> None:
-        """Stop the processes if none has been used recently."""
         if time.monotonic() - self._used_at > IDLE_SECONDS_MAX:
             self.close()
 

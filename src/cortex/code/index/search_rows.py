@@ -28,7 +28,6 @@ def delete_documents(tx: Tx, blobs: Iterable[int]) -> None:
 
 
 def read_records(db: Tx, blobs: Sequence[int]) -> dict[int, bytes]:
-    """Read the packed symbol records of each blob."""
     sql = "SELECT blob, records FROM json_each(?) JOIN search_blob ON blob = value"
     return dict(db.execute(sql, (json.dumps(blobs),)))
 
@@ -41,13 +40,11 @@ def read_postings(db: Tx, term: str) -> Iterator[tuple[int, str]]:
 
 
 def find_blobs(db: Tx, term: str) -> set[int]:
-    """Find the blobs that contain a term."""
     sql = f"SELECT DISTINCT doc >> {ORDINAL_BITS} FROM word_instance WHERE {_TOKENS_OF_TERM}"
     return {blob for (blob,) in db.execute(sql, {"term": term})}
 
 
 def insert_vectors(tx: Tx, model: str, vectors: Mapping[int, bytes]) -> None:
-    """Store vectors by the keys of their texts."""
     rows = [(key, model, vector) for key, vector in vectors.items()]
     tx.executemany("INSERT OR IGNORE INTO text_vector (key, model, vector) VALUES (?, ?, ?)", rows)
 
@@ -64,7 +61,6 @@ def read_vectors_after(db: Tx, model: str, last_id: int) -> Iterator[tuple[int, 
 
 
 def find_last_vector_id(db: Tx) -> int:
-    """Return the row id of the newest vector, or 0."""
     return integer(db, "SELECT coalesce(max(id), 0) FROM text_vector")
 
 

@@ -24,7 +24,6 @@ class TreeRow(NamedTuple):
 
 
 def find_tree(db: Tx, root: Path) -> TreeRow | None:
-    """Return a folder's row, if the folder has been scanned."""
     return next((TreeRow(*row) for row in db.execute("SELECT * FROM tree WHERE root = ?", (str(root),))), None)
 
 
@@ -54,7 +53,6 @@ def start_tree(tx: Tx, root: Path, base: str | None) -> None:
 
 
 def save_changes(tx: Tx, root: Path, changes: Sequence[PathChange], revision: str) -> None:
-    """Record a folder's changes and its resulting revision."""
     tx.execute(
         "UPDATE tree SET revision = ?, seen_at = iif(?, unixepoch(), seen_at) WHERE root = ?",
         (revision, len(changes), str(root)),

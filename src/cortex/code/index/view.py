@@ -105,7 +105,6 @@ class IndexedTree:
             self._link_indexed()
 
     def drop_caches(self) -> None:
-        """Free the memory of everything that can be computed again."""
         self.memo.clear()
         self._units, self._cached_units = {}, 0
         self._resolver = self._folder_index = None
@@ -143,11 +142,9 @@ class IndexedTree:
         return units
 
     def units_named(self, name: str) -> list[tuple[str, Unit]]:
-        """Return the path and symbol for every symbol with exactly this name."""
         return [(path, unit) for path in self.files_defining(name) for unit in self.units(path) if unit.name == name]
 
     def unit_names(self) -> list[str]:
-        """List the distinct names of all symbols."""
         return names.list_defined(self.db, self.paths_by_blob)
 
     def most_mentioned(self, limit: int) -> list[tuple[str, int]]:
@@ -155,11 +152,9 @@ class IndexedTree:
         return names.rank_mentioned(self.db, self.paths_by_blob, limit)
 
     def files_defining(self, name: str) -> list[str]:
-        """Find the files that have a symbol with exactly this name."""
         return self._list_paths(names.find_blobs(self.db, names.DEFINED, name))
 
     def files_matching(self, pattern: re.Pattern[str]) -> list[str]:
-        """Find the files whose name matches the pattern."""
         return self._folders.match_names(pattern)
 
     def skipped(self) -> list[SkippedPath]:

@@ -28,7 +28,6 @@ def read_doc_comment(source: bytes, node: Node, skipped_types: frozenset[str] = 
 
 
 def strip_markers(comment: str) -> str:
-    """Remove the comment markers from a block comment or from consecutive line comments."""
     return (_BLOCK_MARKER if comment.startswith("/*") else _LINE_MARKER).sub("", comment).rstrip()
 
 

@@ -19,7 +19,6 @@ class ExpressionLowering(Lowering):
     """Shared handlers, which each language assigns to the node types of its own grammar."""
 
     def string_value(self, node: Node | None) -> str:
-        """Return the text of a literal or key without its quotes."""
         return self.text(node).strip("\"'`")
 
     def lower_dotted_name(self, name: str, node: Node, *, is_type: bool = False) -> int:

@@ -18,5 +18,4 @@ def list_ancestors(path: str) -> Iterator[str]:
 
 
 def count_shared_folders(first: str, second: str) -> int:
-    """Count the leading folders that two paths have in common."""
     return len(set(list_ancestors(first)) & set(list_ancestors(second)))

@@ -37,13 +37,11 @@ def find_subclass_edges(solver: Solver, cls: Definition) -> Iterator[CodeEdge]:
 
 
 def find_override_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """Find the edges from a method to the methods that it overrides."""
     for overridden in list_overridden(solver, method):
         yield from _link(solver, method, overridden, "override")
 
 
 def find_overrider_edges(solver: Solver, method: Definition) -> Iterator[CodeEdge]:
-    """Find the edges to a method from the methods that override it."""
     for overrider in list_overriders(solver, method):
         yield from _link(solver, overrider, method, "override")
 

@@ -22,7 +22,6 @@ def find_import_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
 
 
 def find_importer_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
-    """Find the import edges that end at a file."""
     rules = solver.rules(path)
     sites = set(find_import_candidates(solver, path))
     names = {word for word in rules.import_words(path) if word}

@@ -32,7 +32,6 @@ class SearchFilter:
                 self._globs.add(posixpath.join(inquiry.folder, "*", search.path))
 
     def allows_file(self, path: str) -> bool:
-        """Check whether a file passes the language and path filters."""
         if self.languages and self._view.language(path) not in self.languages:
             return False
         if self._globs:

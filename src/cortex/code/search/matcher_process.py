@@ -43,7 +43,6 @@ def serve() -> None:
 
 
 def match_file(order: MatchOrder) -> FileMatches:
-    """Parse a file and find the matches in it."""
     try:
         find_matches = _compile_query(order.mode, order.query, order.language)
         return FileMatches(find_matches(parse_source(order.source, order.language).root_node, order.source))

@@ -55,7 +55,6 @@ class UnitSearcher(Resident):
         return inquiry.answer(CodeHits, mode=search.mode, results=results, vectors=vectors and vectors.coverage)
 
     def exchange_vectors(self, inquiry: Inquiry, job: ExchangeVectors) -> TextBatch:
-        """Store the job's vectors, and choose the texts to embed next."""
         if job.vectors:
             with transaction(inquiry.view.db) as tx:
                 search_rows.insert_vectors(tx, job.space.id, job.vectors)

@@ -27,7 +27,6 @@ def format_hits(hits: CodeHits) -> list[str]:
 
 
 def format_embedded(embedded: EmbeddedTree) -> list[str]:
-    """Format the number of vectors that a tree has."""
     vectors = embedded.vectors
     state = f"Embedded: {vectors.embedded:,} of {counted(vectors.total, 'symbol')}, with {vectors.model}."
     return [escape_line(state), escape_line(f"Tree: {embedded.tree.describe()}")]

@@ -45,7 +45,6 @@ class TreeVectors:
         self.last_id = newest
 
     def mark_pending(self) -> Mask:
-        """Mark the symbols that still need a vector."""
         pending: Mask = ~self.is_embedded & (self.keys != 0)
         return pending[self._slots]
 
@@ -61,7 +60,6 @@ class TreeVectors:
         return offered
 
     def read_vector(self, position: int) -> bytes | None:
-        """Return a symbol's vector, if it has one."""
         key = int(self.table.keys[position])
         return dict(search_rows.read_vectors(self._db, self.space.id, [key])).get(key)
 

@@ -71,7 +71,6 @@ class UnitTable:
         return [UnitId(path, int(position - self._starts[file])) for path in self.files[file].paths]
 
     def find_position(self, view: IndexedTree, unit: UnitId) -> int:
-        """Return the position of a symbol in a parsed file."""
         return int(self._start_by_blob[view.sources[unit.path]]) + unit.ordinal
 
     def list_newest(self, count: int) -> list[Positions]:
@@ -80,7 +79,6 @@ class UnitTable:
         return [self._starts[file] + np.arange(self._counts[file]) for file in newest]
 
     def mark_files(self, condition: Callable[[SearchedFile], bool]) -> Mask:
-        """Mark the symbols in the files that meet a condition."""
         return np.array([condition(file) for file in self.files], np.bool_).repeat(self._counts)
 
     def score_words(self, weights: Mapping[str, float], *, with_paths: bool) -> Scores:

@@ -24,7 +24,6 @@ _GRAMMARS = {
 
 @cache
 def load_grammar(language: str) -> Language:
-    """Load the grammar of one of `detection.LANGUAGES`."""
     module, function = _GRAMMARS.get(language, (f"tree_sitter_{language}", "language"))
     return Language(getattr(importlib.import_module(module), function)())
 

@@ -62,7 +62,6 @@ class GoLowering(ExpressionLowering):
         return results[0] if len(results) == 1 else self.builder.sequence("tuple", results)
 
     def on_struct_type(self, node: Node) -> int:
-        """Lower an anonymous struct."""
         fields = [
             (self.builder.constant("string", name), self.lower_field(declaration, "type"))
             for name, declaration in self.list_parameters(node.children[-1])
@@ -310,7 +309,6 @@ class GoLowering(ExpressionLowering):
         return value
 
     def _lower_values(self, targets: list[Node], right: Node | None) -> list[int]:
-        """Return a value for each target of an assignment."""
         sources = [right] if right and right.type != "expression_list" else code_children(right)
         if _defines_function(targets, sources):
             return [self._lower_function(sources[0], "function", self.text(targets[0]))]

@@ -197,7 +197,6 @@ class JavaScriptLowering(JavaScriptDeclarationLowering):
         return self.builder.constant("string", self.string_value(key))
 
     def _lower_member(self, member: Node, this: str) -> tuple[Node, int]:
-        """Return the key node and the value of a member of an object literal."""
         key = member.child_by_field_name("key") or member.child_by_field_name("name") or member
         name = self.string_value(key)
         if member.type == "pair":

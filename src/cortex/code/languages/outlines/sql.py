@@ -30,7 +30,6 @@ _ROUTINES = frozenset({"function", "procedure", "trigger"})
 
 
 def read_sql(source: bytes) -> Iterator[OutlineEntry]:
-    """Yield an entry for each CREATE statement."""
     position = 0
     comment = None
     while token := _TOKEN.search(source, position):

@@ -103,7 +103,6 @@ class PhpLowering(ExpressionLowering):
         return self._lower_class(node, "class", "<class>")
 
     def on_use_declaration(self, node: Node) -> None:
-        """Lower the traits that a class uses."""
         for trait in find_children(node, "name", "qualified_name"):
             self.builder.add_base(self.lower(trait))
         for clause in find_children(node.children[-1], "use_as_clause"):

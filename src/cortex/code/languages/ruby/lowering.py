@@ -163,7 +163,6 @@ class RubyLowering(ExpressionLowering):
         self.bind_merged(name, value)
 
     def lower_callable(self, definition: Node) -> None:
-        """Lower the parameters and the body of the open function."""
         for parameter in code_children(definition.child_by_field_name("parameters")):
             name = self.field_text(parameter, "name") or self.text(parameter)
             default = parameter.child_by_field_name("value")

@@ -23,7 +23,6 @@ class TypedBuilder(FormBuilder):
         keywords: Sequence[tuple[str, int]] = (),
         kind: ex.CallKind = "call",
     ) -> int:
-        """Add a call that may have type arguments."""
         index = self.call(self.mark_called(callee), arguments, node, keywords, kind)
         call = self.expressions[index]
         assert isinstance(call, ex.CallExpr)
@@ -75,7 +74,6 @@ class TypedBuilder(FormBuilder):
         return expression.type if isinstance(expression, ex.InstanceExpr) else self.type_of(instance)
 
     def has_type_arguments(self, instance: int) -> bool:
-        """Check whether an expression is an instance of a generic type."""
         expression = self.expressions[instance]
         return isinstance(expression, ex.InstanceExpr) and bool(expression.arguments)
 
@@ -94,7 +92,6 @@ class TypedBuilder(FormBuilder):
         return self.instance(self.scope.start)
 
     def array_of(self, element: int) -> int:
-        """Add an array of unknown length."""
         return self.collection("array", element)
 
     def join(self, values: Sequence[int]) -> int:
@@ -120,7 +117,6 @@ class TypedBuilder(FormBuilder):
         return self._add(ex.ParameterExpr(self.scope_index, ex.LAMBDA_RECEIVER))
 
     def alias_parameter(self, position: int) -> int:
-        """Add a type parameter of a type alias."""
         return self._add(ex.TypeParameterExpr(ex.ALIAS_SCOPE, position, OPAQUE))
 
     def forward_members(self, target: int) -> None:

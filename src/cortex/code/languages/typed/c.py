@@ -68,7 +68,6 @@ class CLowering(TypedLowering):
         return self.apply_layers(self.lower_type_field(node), read_declarator(field_of(node, "declarator")).layers)
 
     def declare_parameters(self, function: Node | None) -> None:
-        """Declare the parameters of a function declarator."""
         parameters = field_of(function, "parameters")
         for parameter in code_children(parameters):
             if self.text(parameter) in ("void", "..."):

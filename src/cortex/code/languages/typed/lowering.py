@@ -59,11 +59,9 @@ class TypedLowering(ExpressionLowering):
         self._variable_types: dict[tuple[int, str], int] = {}
 
     def read_modifiers(self, node: Node) -> list[str]:
-        """Return the modifier keywords of a declaration."""
         return []
 
     def find_annotations(self, node: Node) -> list[Node]:
-        """Return the annotations or attributes of a declaration."""
         return []
 
     def is_exported(self, node: Node, unit: Unit) -> bool:
@@ -195,7 +193,6 @@ class TypedLowering(ExpressionLowering):
         )
 
     def declare_result(self, type_node: Node | None) -> None:
-        """Declare the open function's return type, if the source has one."""
         if type_node is not None:
             self.builder.declare_result(self.lower_type(type_node), self.text(type_node))
 
@@ -244,11 +241,9 @@ class TypedLowering(ExpressionLowering):
         return value
 
     def store_member(self, owner: int, name: Node, value: int) -> None:
-        """Lower `owner.name = value`."""
         self.builder.store(owner, self.text(name), value, name)
 
     def lower_member(self, node: Node) -> int:
-        """Lower `owner.name`."""
         owner, name = self.split_member(node)
         return self.lower_path(name, self.lower(owner))
 
@@ -283,7 +278,6 @@ class TypedLowering(ExpressionLowering):
         return self.text(node)
 
     def lower_type_arguments(self, node: Node | None) -> list[int]:
-        """Lower the type arguments at the end of a name."""
         node = self.find_last_part(node)
         if node is None or node.type not in self.generic_names:
             return []
@@ -305,7 +299,6 @@ class TypedLowering(ExpressionLowering):
         return self.lower_type(field_of(node, "type"))
 
     def lower_builtin_type(self, node: Node) -> int:
-        """Lower a built-in type such as `int`."""
         return OPAQUE if self.text(node) == "object" else self.builder.constant(self.text(node))
 
     def lower_cast(self, node: Node) -> int:

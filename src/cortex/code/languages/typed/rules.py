@@ -180,5 +180,4 @@ class CRules(CppRules):
 
 
 def find_nearest(path: str, files: Sequence[str]) -> str | None:
-    """Find the file that shares the most folders with `path`."""
     return min(files, key=lambda file: (-count_shared_folders(path, file), len(file), file), default=None)

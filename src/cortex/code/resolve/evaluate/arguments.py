@@ -97,7 +97,6 @@ def infer_type_arguments(
 
 
 def _read_type_arguments(solver: Solver, path: str, call: ex.CallExpr, function: v.FunctionValue) -> Inferred:
-    """Return the explicit type arguments of a call."""
     names = solver.scope(function).bindings.values() if call.type_arguments else ()
     variables = solver.evaluate_all(
         function.path, [first.expression for first, *_ in names if first.visibility == "file"]

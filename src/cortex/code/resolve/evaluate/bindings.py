@@ -58,7 +58,6 @@ def final_bindings(form: Form, scope: FormScope, name: str, *, overloads: bool) 
 
 
 def assigned_expression(form: Form, binding: int) -> ex.Expression:
-    """Return the right side of an assignment."""
     assignment = form.expression(binding)
     return form.expression(assignment.value) if isinstance(assignment, ex.AssignExpr | ex.StoreExpr) else assignment
 

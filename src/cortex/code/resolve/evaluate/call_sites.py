@@ -50,7 +50,6 @@ def select_definition(values: Values, definition: Definition) -> list[Definition
 
 
 def list_declaring_classes(solver: Solver, definition: Definition) -> tuple[v.ClassValue, ...]:
-    """List the classes that a definition is a member of."""
     return find_owners(solver, definition.path, solver.scope(definition).parent or 0)
 
 

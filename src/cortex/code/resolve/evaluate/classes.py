@@ -117,7 +117,6 @@ def list_ancestors(solver: Solver, cls: ClassValue) -> tuple[AbstractValue, ...]
 
 @structure_query
 def list_subclasses(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
-    """List the direct subclasses of a class."""
     candidates = {
         owner
         for name in list_aliases(solver, cls.path, solver.scope(cls).name)
@@ -129,7 +128,6 @@ def list_subclasses(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
 
 @structure_query
 def list_descendants(solver: Solver, cls: ClassValue) -> tuple[ClassValue, ...]:
-    """List the subclasses of a class at any depth."""
     return tuple(_walk_family(solver, cls))[1:]
 
 

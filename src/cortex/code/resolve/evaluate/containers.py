@@ -9,7 +9,6 @@ from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, 
 
 
 def read_items(solver: Solver, owners: Values, key: ItemKey = None) -> Values:
-    """Evaluate `owner[key]`."""
     return unite([_read_item(solver, owner, key) for owner in owners - {v.NULL}])
 
 
@@ -57,7 +56,6 @@ def _read_element(solver: Solver, owner: v.AbstractValue, position: int | None) 
 
 
 def read_slice(solver: Solver, owner: v.AbstractValue, start: int | None, stop: int | None) -> Values:
-    """Evaluate `owner[start:stop]`."""
     if isinstance(owner, v.TupleValue) and start is not None:
         return only(v.TupleValue(owner.type, owner.items[start:stop]))
     if isinstance(owner, v.LiteralValue) and start is not None and (owner.start, owner.stop) == (0, None):

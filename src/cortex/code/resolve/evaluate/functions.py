@@ -65,7 +65,6 @@ def find_protocol_methods(solver: Solver, owner: v.AbstractValue, protocol: str)
 
 
 def run_protocol(solver: Solver, owner: v.AbstractValue, protocol: str) -> Values:
-    """Return the results of an instance's methods for a protocol."""
     return unite([find_result(solver, method) for method in find_protocol_methods(solver, owner, protocol)])
 
 

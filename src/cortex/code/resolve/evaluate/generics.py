@@ -12,7 +12,6 @@ Inferred = dict[v.TypeVariableValue, Values]
 
 
 def instantiate(solver: Solver, path: str, types: Values, arguments: tuple[Values, ...] = ()) -> Values:
-    """Return instances of these declared types."""
     instances: set[v.AbstractValue] = set()
     for value in types:
         match value:

@@ -178,7 +178,6 @@ def _choose_by_receiver(solver: Solver, owner: _Object, sites: tuple[Site, ...])
 
 
 def find_foreign_base(solver: Solver, cls: v.ClassValue) -> v.AbstractValue | None:
-    """Find the first ancestor that is external or unknown."""
     return next((one for one in list_ancestors(solver, cls) if not isinstance(one, v.ClassValue)), None)
 
 

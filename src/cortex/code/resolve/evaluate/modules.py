@@ -140,7 +140,6 @@ def _find_wildcard_exports(solver: Solver, module: ModuleValue | ScopeValue) -> 
 
 
 def find_module(solver: Solver, path: str, statement: ex.ImportExpr) -> ModuleValue | None:
-    """Find the module in the tree that an import names."""
     rules = solver.rules(path)
     module = rules.find_module(path, statement.specifier)
     return None if module is None else ModuleValue(rules, module)

@@ -12,7 +12,6 @@ _ALIAS_PARAMETERS_MAX = 8
 
 
 def apply_type_arguments(solver: Solver, path: str, types: Values, arguments: tuple[Values, ...]) -> Values:
-    """Return instances of the types with these type arguments."""
     return (
         unite([_apply(solver, path, one, arguments) for one in select_by_arity(solver, types, len(arguments))])
         or UNKNOWN

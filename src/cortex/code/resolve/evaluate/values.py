@@ -148,7 +148,6 @@ CONTAINERS = (LiteralValue, CollectionValue, TupleValue)
 
 
 def only(value: AbstractValue) -> Values:
-    """Return a set with one value."""
     return frozenset((value,))
 
 
