@@ -50,7 +50,7 @@ def test_unvouched_preferences_are_omitted_for_unrelated_queries(memory: Memory,
     assert ["Pay all invoices at once"] == apart(memory.call(Recall(query="invoices")))
 
 
-def test_unvouched_fact_supersedes_nothing(memory: Memory, stranger: str) -> None:
+def test_unvouched_duplicate_does_not_displace_the_vouched_fact(memory: Memory, stranger: str) -> None:
     wrote(memory, "stranger", "invoices are sent on the 3rd", type="preference")
 
     assert "Invoices are sent on the 3rd" == memory.call(Recall()).facts[0].content

@@ -419,7 +419,7 @@ def test_an_export_is_read_by_its_owner_only(memory: Memory, tmp_path: Path) -> 
     assert os.name != "posix" or 0o600 == (tmp_path / "out").stat().st_mode & 0o777
 
 
-def test_export_to_a_missing_folder_is_refused(memory: Memory) -> None:
+def test_export_without_an_output_is_refused(memory: Memory) -> None:
     with pytest.raises(Invalid, match="output"):
         memory.call(ExportFacts())
 

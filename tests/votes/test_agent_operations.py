@@ -1,4 +1,4 @@
-"""Agents and their keys through operations: what each may do, what is refused, what a crash leaves behind."""
+"""Operations on agents and their keys: permissions, refusals and crash recovery."""
 
 import os
 import stat
@@ -79,7 +79,7 @@ def refused(memory: Memory, request: Request[Any], kind: type[CortexError], matc
 # Registering.
 
 
-def test_an_agent_gets_a_key_of_its_own_and_the_trust_of_whoever_holds_the_admin_key(memory: Memory) -> None:
+def test_new_agent_gets_its_own_key_and_trust_from_the_admin_key(memory: Memory) -> None:
     fact = memory.store("Invoices leave on the 3rd")
 
     added = memory.call(AddAgent(name="bob"))
@@ -95,7 +95,7 @@ def test_an_agent_gets_a_key_of_its_own_and_the_trust_of_whoever_holds_the_admin
 
 
 @pytest.mark.parametrize("level", ["untrusted", "standard", "trusted"])
-def test_the_admin_gives_the_trust_that_is_asked_for(memory: Memory, level: Any) -> None:
+def test_admin_grants_the_requested_trust_level(memory: Memory, level: Any) -> None:
     assert level == memory.call(AddAgent(name="bob", trust=level)).level
 
 
@@ -133,7 +133,7 @@ def test_a_locked_admin_key_gives_trust_with_its_passphrase_only(memory: Memory,
     refused(wrong, AddAgent(name="dov"), Forbidden, "does not open")
 
 
-def test_an_admin_key_that_was_rotated_elsewhere_vouches_for_nobody(memory: Memory) -> None:
+def test_outdated_admin_key_grants_no_trust(memory: Memory) -> None:
     memory.call(AddAgent(name="ann"))
     path, origin = admin_path(memory), origin_of(memory)
     path.unlink()
@@ -143,7 +143,7 @@ def test_an_admin_key_that_was_rotated_elsewhere_vouches_for_nobody(memory: Memo
     refused(memory, AddAgent(name="cem", trust="trusted"), KeyNotValid, "not the admin key of this log")
 
 
-def test_a_name_that_is_taken_is_refused_before_a_key_is_made(memory: Memory, tmp_path: Path) -> None:
+def test_taken_name_is_refused_before_a_key_is_created(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob"))
 
     refused(memory, AddAgent(name="bob"), Conflict, "an agent bob already")
@@ -153,7 +153,7 @@ def test_a_name_that_is_taken_is_refused_before_a_key_is_made(memory: Memory, tm
 
 
 @pytest.mark.parametrize("name", ["bob", "BOB", "Bob"])
-def test_a_name_that_is_taken_leaves_no_key_behind_in_whatever_case(memory: Memory, tmp_path: Path, name: str) -> None:
+def test_taken_name_in_any_letter_case_leaves_no_key(memory: Memory, tmp_path: Path, name: str) -> None:
     memory.call(AddAgent(name="bob"))
     kept = sorted(path.name for path in key_path(memory, "bob").parent.iterdir())
 
@@ -166,7 +166,7 @@ def test_a_name_that_is_taken_leaves_no_key_behind_in_whatever_case(memory: Memo
     assert [] == [*tmp_path.glob("new.key*")]
 
 
-def test_an_agent_that_is_refused_by_the_log_alone_leaves_no_key_behind(memory: Memory, tmp_path: Path) -> None:
+def test_agent_refused_by_the_log_leaves_no_key(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="ann"))
     left = agent_keys.make(tmp_path / "left.key", "eve", origin_of(memory))
     with memory.sql() as connection:
@@ -181,7 +181,7 @@ def test_an_agent_that_is_refused_by_the_log_alone_leaves_no_key_behind(memory: 
     assert left == agent_keys.load(tmp_path / "left.key")
 
 
-def test_of_requests_that_make_one_key_at_once_none_takes_it_from_the_one_that_registers_it(memory: Memory) -> None:
+def test_concurrent_registration_keeps_the_winners_key(memory: Memory) -> None:
     memory.call(AddAgent(name="ann"))
 
     answers = memory.together([AddAgent(name="bob") for _ in range(8)])
@@ -190,7 +190,7 @@ def test_of_requests_that_make_one_key_at_once_none_takes_it_from_the_one_that_r
     assert [agent_keys.load(key_path(memory, "bob")).public.hex()] == [answer.public for answer in registered]
 
 
-def test_a_key_that_was_brought_along_stays_where_its_agent_is_refused(memory: Memory, tmp_path: Path) -> None:
+def test_imported_key_is_not_deleted_if_its_agent_is_refused(memory: Memory, tmp_path: Path) -> None:
     (tmp_path / "mine").write_text(bytes(range(32)).hex())
     (tmp_path / "mine").chmod(0o600)
     memory.call(AddAgent(name="bob", key=str(tmp_path / "mine")))
@@ -200,14 +200,14 @@ def test_a_key_that_was_brought_along_stays_where_its_agent_is_refused(memory: M
     assert bytes(range(32)).hex() == (tmp_path / "mine").read_text()
 
 
-def test_a_key_that_an_attempt_before_left_is_used(memory: Memory) -> None:
+def test_key_left_by_an_earlier_attempt_is_reused(memory: Memory) -> None:
     memory.call(AddAgent(name="ann"))
     left = agent_keys.make(key_path(memory, "bob"), "bob", origin_of(memory))
 
     assert left.public.hex() == memory.call(AddAgent(name="bob")).public
 
 
-def test_a_key_is_written_where_it_is_wanted_and_never_over_anything(memory: Memory, tmp_path: Path) -> None:
+def test_key_is_written_to_the_requested_path_without_overwriting(memory: Memory, tmp_path: Path) -> None:
     (tmp_path / "taken").write_text("a letter")
     (tmp_path / "taken").chmod(0o600)
     memory.call(AddAgent(name="ann", key_out=str(tmp_path / "ann.key")))
@@ -222,7 +222,7 @@ def test_a_key_is_written_where_it_is_wanted_and_never_over_anything(memory: Mem
     assert not key_path(memory, "ann").exists()
 
 
-def test_a_key_from_elsewhere_is_registered_and_stays_where_it_is(memory: Memory, tmp_path: Path) -> None:
+def test_external_key_is_registered_in_place(memory: Memory, tmp_path: Path) -> None:
     seed = bytes(range(32))
     (tmp_path / "mine").write_text(seed.hex())
     (tmp_path / "mine").chmod(0o600)
@@ -243,7 +243,7 @@ def test_one_key_belongs_to_one_agent(memory: Memory, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["", ".", "..", "a b", "a/b", "é", "x" * 65, "a\n", "\ud800"])
-def test_what_is_no_name_is_refused(memory: Memory, name: str) -> None:
+def test_invalid_name_is_refused(memory: Memory, name: str) -> None:
     with pytest.raises(Invalid):
         memory.call(AddAgent(name=name))
 
@@ -261,7 +261,7 @@ def test_projects_beyond_the_limits_are_refused(memory: Memory, projects: list[s
 
 
 @pytest.mark.parametrize("path", ["a\0b", "\ud800", "x" * 5000, ""])
-def test_what_is_no_path_is_refused(memory: Memory, path: str) -> None:
+def test_invalid_path_is_refused(memory: Memory, path: str) -> None:
     memory.call(AddAgent(name="ann"))
     before = size(memory)
 
@@ -278,7 +278,7 @@ def test_what_is_no_path_is_refused(memory: Memory, path: str) -> None:
     assert before == size(memory)
 
 
-def test_names_and_projects_at_the_limits_are_taken(memory: Memory) -> None:
+def test_names_and_projects_at_the_limits_are_accepted(memory: Memory) -> None:
     projects = [f"{number:02}" + "x" * 126 for number in range(16)]
 
     added = memory.call(AddAgent(name="x" * 64, projects=[*reversed(projects[1:]), projects[0]]))
@@ -286,7 +286,7 @@ def test_names_and_projects_at_the_limits_are_taken(memory: Memory) -> None:
     assert projects == added.projects
 
 
-def test_a_key_for_some_projects_votes_in_these_alone(memory: Memory) -> None:
+def test_project_limited_key_votes_only_in_its_projects(memory: Memory) -> None:
     here, there = memory.store("one", project="billing"), memory.store("two", project="mail")
     memory.call(AddAgent(name="bob", projects=["bill*", "bill*"]))
 
@@ -295,7 +295,7 @@ def test_a_key_for_some_projects_votes_in_these_alone(memory: Memory) -> None:
     refused(memory, CastVote(id=there.id, vote=1, agent="bob"), Forbidden, "votes in bill\\*")
 
 
-def test_of_two_that_register_one_name_at_once_one_does(memory: Memory) -> None:
+def test_one_concurrent_request_registers_a_name(memory: Memory) -> None:
     memory.call(AddAgent(name="ann"))
 
     answers = memory.together([AddAgent(name="bob"), AddAgent(name="bob")])
@@ -304,7 +304,7 @@ def test_of_two_that_register_one_name_at_once_one_does(memory: Memory) -> None:
     assert "standard" == memory.call(ShowAgent(name="bob")).level
 
 
-def test_of_processes_that_register_one_name_at_once_one_does(memory: Memory) -> None:
+def test_one_concurrent_process_registers_a_name(memory: Memory) -> None:
     memory.clock.set(times.now())
     memory.call(AddAgent(name="ann"))
     fact = memory.store("Invoices leave on the 3rd")
@@ -319,7 +319,7 @@ def test_of_processes_that_register_one_name_at_once_one_does(memory: Memory) ->
 # Reading.
 
 
-def test_where_there_is_no_log_there_are_no_agents(memory: Memory) -> None:
+def test_no_agents_without_a_log(memory: Memory) -> None:
     found = memory.call(ListAgents())
 
     assert (None, [], None) == (found.origin, found.agents, found.next)
@@ -344,7 +344,7 @@ def test_agents_are_listed_by_name_and_in_pages(memory: Memory) -> None:
     )  # fmt: skip
 
 
-def test_an_agent_is_shown_with_all_its_keys_and_the_log_they_are_for(memory: Memory, tmp_path: Path) -> None:
+def test_agent_is_shown_with_its_keys_and_log(memory: Memory, tmp_path: Path) -> None:
     added = memory.call(AddAgent(name="bob"))
     rotated = memory.call(RotateAgentKey(name="bob"))
     device = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "device.key"), projects=["billing"]))
@@ -363,7 +363,7 @@ def test_an_agent_is_shown_with_all_its_keys_and_the_log_they_are_for(memory: Me
     assert agent_keys.load(key_path(memory, "bob")).public.hex() == rotated.public
 
 
-def test_under_the_linear_rule_the_next_vote_of_each_agent_but_revoked_ones_weighs_a_tenth(memory: Memory) -> None:
+def test_linear_rule_weighs_a_tenth_except_for_revoked_agents(memory: Memory) -> None:
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(AddAgent(name="ann", trust="trusted"))
     memory.call(AddAgent(name="bob", trust="untrusted"))
@@ -379,7 +379,7 @@ def test_under_the_linear_rule_the_next_vote_of_each_agent_but_revoked_ones_weig
     assert (0.1, 0.1) == (shown, cast)
 
 
-def test_votes_of_a_revoked_agent_are_not_among_those_that_count(memory: Memory, tmp_path: Path) -> None:
+def test_votes_of_a_revoked_agent_are_not_counted(memory: Memory, tmp_path: Path) -> None:
     facts = [memory.store(f"Fact number {number}") for number in range(2)]
     memory.call(AddAgent(name="bob"))
     for fact in facts:
@@ -420,7 +420,7 @@ def test_trust_is_raised_and_lowered_by_the_admin_key(memory: Memory) -> None:
     assert "lowered after this vote" in str(after.votes[0].why_zero)
 
 
-def test_trust_is_refused_without_the_admin_key_for_nobody_and_where_nothing_changes(memory: Memory) -> None:
+def test_trust_needs_the_admin_key_a_known_agent_and_a_change(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
 
     refused(memory, TrustAgent(name="eve", level="standard"), NotFound, "no agent eve")
@@ -441,7 +441,7 @@ def test_without_a_log_nothing_can_be_changed(memory: Memory) -> None:
             memory.call(request)
 
 
-def test_a_revoked_agent_votes_no_more_and_its_votes_weigh_nothing(memory: Memory, tmp_path: Path) -> None:
+def test_revoked_agent_cannot_vote_and_its_votes_have_no_weight(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(AddAgent(name="bob"))
     memory.call(CastVote(id=fact.id, vote=1, agent="bob"))
@@ -474,7 +474,7 @@ def test_a_revoked_agent_comes_back_with_a_new_key(memory: Memory, tmp_path: Pat
 # Keys.
 
 
-def test_one_key_of_several_is_revoked_by_the_start_of_it(memory: Memory, tmp_path: Path) -> None:
+def test_single_key_is_revoked_by_prefix(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(AddAgent(name="bob"))
     device = memory.call(AddAgentKey(name="bob", out=str(tmp_path / "device.key")))
@@ -491,7 +491,7 @@ def test_one_key_of_several_is_revoked_by_the_start_of_it(memory: Memory, tmp_pa
     assert 1 == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote
 
 
-def test_the_last_key_can_be_revoked_and_the_answer_says_so(memory: Memory) -> None:
+def test_revoking_the_last_key_adds_a_note(memory: Memory) -> None:
     added = memory.call(AddAgent(name="bob"))
 
     revoked = memory.call(RevokeAgent(name="bob", public=added.public))
@@ -512,7 +512,7 @@ def test_a_device_key_is_signed_by_a_key_of_the_agent_without_the_admin(memory: 
     assert ("bob", 1.098612) == (cast.agent, cast.weight)
 
 
-def test_where_no_key_of_the_agent_is_the_admin_signs_for_a_new_one(memory: Memory, tmp_path: Path) -> None:
+def test_admin_signs_a_new_key_if_no_agent_key_is_available(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob", projects=["billing"]))
     key_path(memory, "bob").unlink()
 
@@ -526,7 +526,7 @@ def test_where_no_key_of_the_agent_is_the_admin_signs_for_a_new_one(memory: Memo
     assert "key added" == more.change
 
 
-def test_a_key_gives_another_no_more_projects_than_it_has(memory: Memory, tmp_path: Path) -> None:
+def test_key_cannot_delegate_more_projects_than_it_has(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob", projects=["bill*", "mail"]))
 
     for number, wider in enumerate((["*"], ["bil*"], ["mail", "post"], ["bill?"], ["m*"])):
@@ -539,9 +539,7 @@ def test_a_key_gives_another_no_more_projects_than_it_has(memory: Memory, tmp_pa
     assert (["bill*", "billing"], ["bill*", "mail"]) == (narrower.projects, same.projects)
 
 
-def test_a_device_key_that_an_attempt_before_left_is_used_and_one_that_is_known_is_refused(
-    memory: Memory, tmp_path: Path
-) -> None:
+def test_leftover_device_key_is_reused_and_a_registered_one_refused(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob"))
     left = agent_keys.make(tmp_path / "device.key", "bob", origin_of(memory))
 
@@ -553,7 +551,7 @@ def test_a_device_key_that_an_attempt_before_left_is_used_and_one_that_is_known_
     assert left == agent_keys.load(tmp_path / "device.key")
 
 
-def test_a_device_key_that_is_refused_by_the_log_alone_leaves_no_file(memory: Memory, tmp_path: Path) -> None:
+def test_device_key_refused_by_the_log_leaves_no_file(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob"))
     with memory.sql() as connection:
         connection.execute("UPDATE vote_seal SET restored = 1")
@@ -564,7 +562,7 @@ def test_a_device_key_that_is_refused_by_the_log_alone_leaves_no_file(memory: Me
 
 
 @pytest.mark.parametrize("text", ["", "my shopping list"])
-def test_a_file_that_is_no_key_is_not_replaced_by_a_device_key(memory: Memory, tmp_path: Path, text: str) -> None:
+def test_device_key_does_not_overwrite_an_unrelated_file(memory: Memory, tmp_path: Path, text: str) -> None:
     memory.call(AddAgent(name="bob"))
     place = tmp_path / "device.key"
     place.write_text(text)
@@ -578,7 +576,7 @@ def test_a_file_that_is_no_key_is_not_replaced_by_a_device_key(memory: Memory, t
 # Rotating.
 
 
-def test_a_rotated_key_signs_no_more_and_the_new_one_does(memory: Memory, tmp_path: Path) -> None:
+def test_only_the_new_key_signs_after_rotation(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(AddAgent(name="bob", projects=["w*"]))
     old = key_path(memory, "bob").read_text()
@@ -595,7 +593,7 @@ def test_a_rotated_key_signs_no_more_and_the_new_one_does(memory: Memory, tmp_pa
     assert 1 == memory.call(CastVote(id=fact.id, vote=1, agent="bob")).vote
 
 
-def test_a_key_that_cortex_keeps_is_rotated_in_its_place(memory: Memory) -> None:
+def test_server_held_key_is_rotated_in_place(memory: Memory) -> None:
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(CastVote(id=fact.id, vote=1))
 
@@ -606,7 +604,7 @@ def test_a_key_that_cortex_keeps_is_rotated_in_its_place(memory: Memory) -> None
     assert "server" == memory.call(CastVote(id=fact.id, vote=-1)).custody
 
 
-def test_a_key_that_lies_elsewhere_is_rotated_there(memory: Memory, tmp_path: Path) -> None:
+def test_external_key_is_rotated_in_place(memory: Memory, tmp_path: Path) -> None:
     path = tmp_path / "ann.key"
     memory.call(AddAgent(name="ann", key_out=str(path)))
     before = path.read_text()
@@ -617,7 +615,7 @@ def test_a_key_that_lies_elsewhere_is_rotated_there(memory: Memory, tmp_path: Pa
     assert (str(path), True) == (rotated.key_path, before != path.read_text())
 
 
-def test_a_rotation_that_the_log_has_and_the_file_not_is_finished(memory: Memory) -> None:
+def test_rotation_logged_but_not_saved_is_completed(memory: Memory) -> None:
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(AddAgent(name="bob"))
     path = key_path(memory, "bob")
@@ -637,14 +635,14 @@ def test_a_rotation_that_the_log_has_and_the_file_not_is_finished(memory: Memory
     assert (before, before) == (cast.entry, size(memory) - 1)
 
 
-def test_a_key_that_was_prepared_and_not_told_is_used(memory: Memory) -> None:
+def test_prepared_but_unlogged_key_is_reused(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
     prepared = agent_keys.prepare_next(key_path(memory, "bob"))
 
     assert prepared.public.hex() == memory.call(RotateAgentKey(name="bob")).public
 
 
-def test_a_device_key_is_added_where_a_rotation_was_not_finished(memory: Memory, tmp_path: Path) -> None:
+def test_device_key_can_be_added_after_an_unfinished_rotation(memory: Memory, tmp_path: Path) -> None:
     memory.call(AddAgent(name="bob"))
     path = key_path(memory, "bob")
     old = path.read_text()
@@ -669,7 +667,7 @@ def test_a_key_behind_a_link_is_not_rotated(memory: Memory, tmp_path: Path) -> N
     refused(memory, RotateAgentKey(name="ann", key=str(link)), Conflict, "is a link")
 
 
-def test_rotations_at_once_come_one_after_the_other(memory: Memory) -> None:
+def test_concurrent_rotations_are_serialized(memory: Memory) -> None:
     memory.clock.set(times.now())
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(AddAgent(name="bob"))
@@ -686,7 +684,7 @@ def test_rotations_at_once_come_one_after_the_other(memory: Memory) -> None:
 
 @pytest.mark.skipif(os.name == "nt", reason="no SIGKILL")
 @pytest.mark.parametrize("words", [("add", "bob"), ("rotate", "ann")], ids=["add", "rotate"])
-def test_whenever_it_is_killed_the_same_command_finishes_it(memory: Memory, words: tuple[str, str]) -> None:
+def test_killed_command_is_finished_by_running_it_again(memory: Memory, words: tuple[str, str]) -> None:
     memory.clock.set(times.now())
     fact = memory.store("Invoices leave on the 3rd")
     memory.call(AddAgent(name="ann"))
@@ -712,7 +710,7 @@ def test_whenever_it_is_killed_the_same_command_finishes_it(memory: Memory, word
 
 @given(st.text(max_size=80))
 @examples(max_examples=60, suppress_health_check=[HealthCheck.function_scoped_fixture])
-def test_what_another_file_holds_never_becomes_a_key_by_accident(memory: Memory, tmp_path: Path, text: str) -> None:
+def test_unrelated_file_is_never_used_as_a_key(memory: Memory, tmp_path: Path, text: str) -> None:
     path = tmp_path / "junk.key"
     path.write_bytes(text.encode("utf-8", "surrogatepass"))
     path.chmod(0o600)
@@ -724,7 +722,7 @@ def test_what_another_file_holds_never_becomes_a_key_by_accident(memory: Memory,
     assert before == path.read_bytes()
 
 
-def test_many_rotations_at_once_in_one_process_all_get_their_turn(memory: Memory) -> None:
+def test_many_concurrent_rotations_in_one_process_all_succeed(memory: Memory) -> None:
     memory.call(AddAgent(name="bob"))
 
     answers = memory.together([RotateAgentKey(name="bob")] * 16)

@@ -1,4 +1,4 @@
-"""What was found by hand is told also where the program ends right after."""
+"""Findings of a manual verification are sent even if the program exits right afterwards."""
 
 import os
 import socket
@@ -22,7 +22,7 @@ def spoil(memory: Memory) -> None:
         connection.execute("UPDATE vote_tally SET sigma_e6 = 1")
 
 
-def test_a_webhook_that_fails_for_now_is_asked_again_before_a_program_ends(memory: Memory, tmp_path: Path) -> None:
+def test_failing_webhook_is_retried_before_exit(memory: Memory, tmp_path: Path) -> None:
     spoil(memory)
     memory.close()
     code = (
@@ -44,7 +44,7 @@ def test_a_webhook_that_fails_for_now_is_asked_again_before_a_program_ends(memor
     assert ["votes", "votes"] == [body["log"] for _, _, body in got]
 
 
-def test_all_verifications_of_an_application_tell_in_one_place(opening: Opening) -> None:
+def test_alerts_of_all_verifications_are_sent_before_close(opening: Opening) -> None:
     with webhook(204) as (url, got):
         memory = opening(alert_webhook=url)
         spoil(memory)

@@ -93,7 +93,7 @@ def test_votes_for_all_wordings_go_to_the_first(memory: Memory) -> None:
 
 
 @needs_model
-def test_model_tells_a_paraphrase_from_another_value(opening: Opening) -> None:
+def test_model_distinguishes_a_paraphrase_from_another_value(opening: Opening) -> None:
     memory = opening(embedder_folder=MODELS)
     first = store(memory, CLAUDE, "The API rate limit is 100 requests per minute")
     store(memory, GEMINI, "The API is rate limited to 200 requests per minute")
@@ -162,7 +162,7 @@ def test_one_client_votes_once_on_all_its_machines(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("vote", [-1, 0])
-def test_explicit_votes_stand(memory: Memory, vote: Any) -> None:
+def test_explicit_votes_are_not_overridden(memory: Memory, vote: Any) -> None:
     first = store(memory, CLAUDE)
     for name in (CLAUDE, CODEX):
         memory.call(CastVote(id=first.id, vote=vote, agent=name))
@@ -171,7 +171,7 @@ def test_explicit_votes_stand(memory: Memory, vote: Any) -> None:
     assert votes(memory, first.id) == {CLAUDE: vote, CODEX: vote, GEMINI: 1}
 
 
-def test_nobody_votes_for_a_person_or_with_an_agents_own_key(memory: Memory) -> None:
+def test_no_automatic_vote_for_a_person_or_with_an_agents_own_key(memory: Memory) -> None:
     memory.call(AddAgent(name="auditor"))
     by_person, by_auditor = memory.store(FACT), store(memory, "auditor", "Backups run at night")
     show(memory, "auditor", by_auditor.id)
@@ -185,7 +185,7 @@ def test_nobody_votes_for_a_person_or_with_an_agents_own_key(memory: Memory) -> 
     assert votes(memory, other.id) == {}
 
 
-def test_retagging_makes_no_author(memory: Memory) -> None:
+def test_retagging_does_not_change_the_author(memory: Memory) -> None:
     first = memory.store(FACT)
     memory.call(ReviseFact(id=first.id, tags=["billing"]), face="mcp", actor=CLAUDE)
     store(memory, CODEX)

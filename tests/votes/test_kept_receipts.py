@@ -1,4 +1,4 @@
-"""Receipts that are kept: two ballots of one id, what is forgotten while they are written, what cannot be read."""
+"""Saved receipts: ballots that share an id, concurrent forgetting, and unreadable files."""
 
 import json
 import threading
@@ -89,7 +89,7 @@ def one(ballot: str = "a", idx: int = 0, fact: str = "f", **given: str | None) -
 # Two ballots of one id.
 
 
-def test_a_vote_that_is_tried_again_after_a_restore_leaves_two_ballots_that_stand_for_themselves(begun: Memory) -> None:
+def test_vote_retried_after_a_restore_leaves_two_distinct_ballots(begun: Memory) -> None:
     fact, backup = begun.store("one"), backed_up(begun)
     vote(begun, fact.id)
     with gone_back(begun, backup) as again:
@@ -110,7 +110,7 @@ def test_a_vote_that_is_tried_again_after_a_restore_leaves_two_ballots_that_stan
     assert [V] == [left.vote_id for left in once_more.outdated]
 
 
-def test_of_ballots_of_one_id_that_are_all_lost_the_newest_is_handed_in(begun: Memory) -> None:
+def test_newest_lost_ballot_of_an_id_is_resubmitted(begun: Memory) -> None:
     fact, backup = begun.store("one"), backed_up(begun)
     vote(begun, fact.id, reason="the first time")
     again = gone_back(begun, backup)
@@ -141,7 +141,7 @@ def test_a_ballot_whose_id_another_agent_has_taken_is_refused(begun: Memory) -> 
     )
 
 
-def test_a_leaf_that_a_file_has_of_another_ballot_is_lacking(tmp_path: Path) -> None:
+def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
     kept, other = one(idx=3), one(idx=3, fact="g")
     receipt_file.append(path, kept)
@@ -151,7 +151,7 @@ def test_a_leaf_that_a_file_has_of_another_ballot_is_lacking(tmp_path: Path) -> 
     assert [False, True, False] == lacking
 
 
-def test_what_is_put_aside_of_two_ballots_with_one_id_is_one_of_them(tmp_path: Path) -> None:
+def test_only_one_of_two_ballots_with_one_id_is_set_aside(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
     first, second = one(idx=3), one(idx=3, fact="g")
     for each in (first, second, one("b")):
@@ -163,7 +163,7 @@ def test_what_is_put_aside_of_two_ballots_with_one_id_is_one_of_them(tmp_path: P
     assert [first] == list(receipt_file.read(tmp_path / "aside"))
 
 
-def test_all_that_is_said_of_each_lost_ballot_is_put_aside(begun: Memory) -> None:
+def test_all_lines_of_a_lost_ballot_are_set_aside(begun: Memory) -> None:
     facts, backup = [begun.store("one"), begun.store("two")], backed_up(begun)
     for fact in facts:
         vote(begun, fact.id, vote_id=None)
@@ -212,7 +212,7 @@ def with_the_id_of_one_that_stands(last: AgentReceipt, held: list[AgentReceipt])
         with_the_id_of_one_that_stands,
     ],
 )
-def test_no_line_takes_away_what_another_one_shows(
+def test_no_receipt_line_cancels_another(
     begun: Memory, line: Callable[[AgentReceipt, list[AgentReceipt]], AgentReceipt]
 ) -> None:
     kept, fact = begun.store("kept"), begun.store("one")
@@ -244,7 +244,7 @@ def test_no_line_takes_away_what_another_one_shows(
     ],
     ids=["first", "last", "tail", "long", "long-tail", "blank"],
 )
-def test_a_line_that_is_no_receipt_hides_none_of_the_others(begun: Memory, spoilt: Callable[[bytes], bytes]) -> None:
+def test_invalid_line_does_not_hide_other_receipts(begun: Memory, spoilt: Callable[[bytes], bytes]) -> None:
     with lost(begun) as again:
         place = place_of(again)
         place.write_bytes(spoilt(place.read_bytes()))
@@ -257,7 +257,7 @@ def test_a_line_that_is_no_receipt_hides_none_of_the_others(begun: Memory, spoil
     assert ["receipts ann.receipts: cannot be read"] == [told.split(" (")[0] for told in report.unchecked]
 
 
-def test_what_stands_in_a_line_that_is_too_long_is_no_receipt(tmp_path: Path) -> None:
+def test_overlong_line_is_not_read_as_a_receipt(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
     for name in "ab":
         receipt_file.append(path, one(name))
@@ -272,7 +272,7 @@ def test_what_stands_in_a_line_that_is_too_long_is_no_receipt(tmp_path: Path) ->
     assert (["b"], 1) == (found, len(reading.odd))
 
 
-def test_a_file_with_too_many_lines_that_are_none_is_told_alone(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_with_too_many_invalid_lines_is_reported_once(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(receipt_file, "RECEIPTS_ODD_MAX", 2)
     with lost(begun) as again:
         place = place_of(again)
@@ -283,9 +283,7 @@ def test_a_file_with_too_many_lines_that_are_none_is_told_alone(begun: Memory, m
     assert (True, 3, 1) == (report.ok, report.exit_code, len(report.unchecked))
 
 
-def test_more_receipts_than_the_limit_that_the_log_does_not_bear_out_are_told(
-    begun: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_too_many_unmatched_receipts_are_reported(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     with lost(begun) as again:
         place = place_of(again)
         (last,) = receipt_file.read(place)
@@ -304,7 +302,7 @@ def test_more_receipts_than_the_limit_that_the_log_does_not_bear_out_are_told(
 
 
 @pytest.mark.parametrize("kind", ["genesis", "restored"])
-def test_what_is_odd_in_the_events_that_name_keys_throws_no_report_away(begun: Memory, kind: str) -> None:
+def test_malformed_key_events_do_not_abort_the_report(begun: Memory, kind: str) -> None:
     with lost(begun) as again:
         tx = again.sql()
         for (name,) in tx.execute("SELECT name FROM sqlite_schema WHERE type = 'trigger'").fetchall():
@@ -316,7 +314,7 @@ def test_what_is_odd_in_the_events_that_name_keys_throws_no_report_away(begun: M
     assert {"LEAF_FORM", "PROMISE_BROKEN"} <= codes(report)
 
 
-def test_what_was_not_foreseen_in_one_receipt_is_a_finding_and_ends_nothing(begun: Memory) -> None:
+def test_unexpected_error_in_one_receipt_becomes_a_finding(begun: Memory) -> None:
     with lost(begun) as again:
         (last,) = receipt_file.read(place_of(again))
         strange = structs.replace(last, promise=["no", "text"])  # type: ignore[arg-type]
@@ -335,7 +333,7 @@ def test_what_was_not_foreseen_in_one_receipt_is_a_finding_and_ends_nothing(begu
 # How far was compared.
 
 
-def test_the_mark_stops_before_what_was_appended_after_the_verified_entries(begun: Memory) -> None:
+def test_mark_stops_before_receipts_of_unverified_entries(begun: Memory) -> None:
     one, two = begun.store("one"), begun.store("two")
     vote(begun, one.id, vote_id=None)
     report = begun.call(VerifyVotes())
@@ -353,7 +351,7 @@ def test_the_mark_stops_before_what_was_appended_after_the_verified_entries(begu
     assert [[size], [place.stat().st_size]] == [[mark.offset for mark in each.marks or []] for each in (held, whole)]
 
 
-def test_a_receipt_of_another_log_holds_no_mark_back(begun: Memory) -> None:
+def test_receipt_of_another_log_does_not_block_the_mark(begun: Memory) -> None:
     fact = begun.store("one")
     vote(begun, fact.id)
     place = place_of(begun)
@@ -367,7 +365,7 @@ def test_a_receipt_of_another_log_holds_no_mark_back(begun: Memory) -> None:
     assert [True, False] == [any("of other logs" in told for told in report.outside) for report in (before, after)]
 
 
-def test_a_receipt_is_read_again_from_where_it_stands_after_a_mark_and_an_append(tmp_path: Path) -> None:
+def test_receipt_is_reread_at_its_offset_after_a_mark_and_an_append(tmp_path: Path) -> None:
     path = tmp_path / "ann.receipts"
     for name in "abc":
         receipt_file.append(path, one(name))
@@ -391,7 +389,7 @@ def test_a_receipt_is_read_again_from_where_it_stands_after_a_mark_and_an_append
 
 
 @given(st.lists(st.tuples(st.sampled_from(["a", 'a"', "a\n", "ä", "a\\"]), st.integers(0, 1)), max_size=6))
-def test_what_is_known_of_one_ballot_is_what_is_known_of_it_among_all(
+def test_single_ballot_lookup_matches_a_full_read(
     tmp_path_factory: pytest.TempPathFactory, lines: list[tuple[str, int]]
 ) -> None:
     path = tmp_path_factory.mktemp("receipts") / "ann.receipts"
@@ -407,7 +405,7 @@ def test_what_is_known_of_one_ballot_is_what_is_known_of_it_among_all(
 # What is forgotten.
 
 
-def test_what_another_process_is_writing_is_no_file_of_receipts(
+def test_temporary_file_of_another_process_is_not_read_as_receipts(
     tmp_path: Path, folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = folder / "ann.receipts"
@@ -433,9 +431,7 @@ def test_what_another_process_is_writing_is_no_file_of_receipts(
 @pytest.mark.parametrize(
     "name", [f".{name}.cortex-a1_b2c3d" for name in ("ann.receipts", "ann.receipts.before-20261121", "gone.receipts")]
 )
-def test_what_a_process_that_was_killed_left_goes_with_what_is_forgotten(
-    tmp_path: Path, folder: Path, name: str
-) -> None:
+def test_forgetting_removes_leftovers_of_a_killed_process(tmp_path: Path, folder: Path, name: str) -> None:
     receipt_file.append(folder / "ann.receipts", one(fact="g").explained("because", b"s" * 16))
     left = folder / name
     left.write_bytes((folder / "ann.receipts").read_bytes())
@@ -446,9 +442,7 @@ def test_what_a_process_that_was_killed_left_goes_with_what_is_forgotten(
     assert b"because" in (folder / "ann.receipts").read_bytes()
 
 
-def test_an_agent_whose_name_begins_with_a_dot_has_receipts_and_what_else_is_hidden_is_left(
-    tmp_path: Path, folder: Path
-) -> None:
+def test_dot_named_agent_has_receipts_and_other_hidden_files_are_left(tmp_path: Path, folder: Path) -> None:
     kept = [".ann.receipts", ".ann.receipts.before-1", ".ann.receipts.receipts", "ann.receipts", "ann.receipts.bak"]
     others = [".ann.receipts.swp", ".ann.receipts.a1_b2c3d", "ann.key.cortex-a1_b2c3d", ".ann.receipts.key"]
     for name in kept + others:
@@ -461,7 +455,7 @@ def test_an_agent_whose_name_begins_with_a_dot_has_receipts_and_what_else_is_hid
     assert [] == [name for name in kept if b"because" in (folder / name).read_bytes()]
 
 
-def test_facts_that_are_forgotten_at_once_lose_no_receipt(tmp_path: Path, folder: Path) -> None:
+def test_concurrent_forgetting_loses_no_receipt(tmp_path: Path, folder: Path) -> None:
     path, facts = folder / "ann.receipts", [f"f{number}" for number in range(8)]
     for number in range(400):
         receipt_file.append(path, one(f"{number}", fact=facts[number % 8], promise="x" * 500).explained("y", b"s" * 16))
@@ -483,9 +477,7 @@ def test_facts_that_are_forgotten_at_once_lose_no_receipt(tmp_path: Path, folder
     assert not any(each.explains(fact) for each in found for fact in facts)
 
 
-def test_a_vote_that_is_handed_in_while_its_fact_is_forgotten_keeps_no_reason(
-    begun: Memory, tmp_path: Path, clock: Clock
-) -> None:
+def test_vote_resubmitted_during_a_forget_keeps_no_reason(begun: Memory, tmp_path: Path, clock: Clock) -> None:
     first, second, backup = begun.store("one"), begun.store("two"), backed_up(begun)
     for fact, reason in ((first, "I was there"), (second, "I heard it")):
         vote(begun, fact.id, vote_id=None, reason=reason)
@@ -517,7 +509,7 @@ def test_a_vote_that_is_handed_in_while_its_fact_is_forgotten_keeps_no_reason(
 
 
 @pytest.mark.parametrize("lenient", [False, True])
-def test_a_file_that_was_cut_while_it_is_read_is_told(tmp_path: Path, lenient: bool) -> None:
+def test_file_truncated_during_a_read_is_reported(tmp_path: Path, lenient: bool) -> None:
     path = tmp_path / "ann.receipts"
     receipt_file.append(path, one())
     reading = ReceiptsReading(path, lenient=lenient)

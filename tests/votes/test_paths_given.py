@@ -1,4 +1,4 @@
-"""Paths that requests on votes are given: a text that is none is refused before anything is written."""
+"""Vote requests refuse invalid paths before anything is written."""
 
 import pytest
 
@@ -15,7 +15,7 @@ from opened import Memory
 
 
 @pytest.mark.parametrize("path", [f"a{chr(code)}b" for code in (0, 0xD800, 0xDCFF)])
-def test_a_text_that_is_no_path_is_refused_wherever_one_is_given(memory: Memory, path: str) -> None:
+def test_invalid_path_is_refused_in_every_request(memory: Memory, path: str) -> None:
     fact = memory.store("one")
     cast = memory.call(CastVote(id=fact.id, vote=1))
     size = memory.call(MakeVoteCheckpoint()).size

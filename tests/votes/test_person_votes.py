@@ -66,7 +66,7 @@ def lock_admin_key(memory: Memory) -> None:
         ({"face": "rest", "grant": Permissions(key="k", agent="tester")}, False),
     ],
 )
-def test_who_is_a_person(memory: Memory, caller: dict[str, Any], expected: bool) -> None:
+def test_is_person_classifies_callers(memory: Memory, caller: dict[str, Any], expected: bool) -> None:
     assert is_person(context_of(memory, **caller)) is expected
 
 
@@ -74,7 +74,7 @@ def test_every_installable_client_is_known_by_name() -> None:
     assert all(is_client_agent(clients.agent_name(name)) for name in clients.BY_NAME)
 
 
-def test_first_review_begins_the_log_and_trusts_the_person(memory: Memory) -> None:
+def test_first_review_creates_the_log_and_trusts_the_person(memory: Memory) -> None:
     one, other = memory.store("Invoices go out on the 3rd").id, memory.store("Backups run at night").id
     notes: list[str] = []
     assert keep(memory, {one: 1, other: -1}, notes) == {one: 0, other: 0}
@@ -90,7 +90,7 @@ def test_first_review_begins_the_log_and_trusts_the_person(memory: Memory) -> No
 
 
 @pytest.mark.parametrize("caller", [{"at_terminal": True}, {"face": "dashboard", "grant": ADMIN_KEY}])
-def test_vote_by_hand_trusts_the_person(memory: Memory, caller: dict[str, Any]) -> None:
+def test_manual_vote_trusts_the_person(memory: Memory, caller: dict[str, Any]) -> None:
     vote = memory.call(CastVote(id=memory.store("Backups run at night").id, vote=1), **caller)
     assert (vote.agent, vote.level, round(vote.weight, 3)) == ("tester", "trusted", 2.197)
     assert any("you are now trusted" in note for note in vote.notes)
@@ -117,7 +117,7 @@ def test_person_keeps_a_key_of_their_own(memory: Memory) -> None:
 
 
 @pytest.mark.parametrize("was_person", [False, True])
-def test_lowered_person_is_not_raised(memory: Memory, was_person: bool) -> None:
+def test_demoted_person_is_not_promoted_again(memory: Memory, was_person: bool) -> None:
     fact = memory.store("Backups run at night").id
     memory.call(AddAgent(name="tester", trust="trusted"))
     if was_person:
@@ -163,7 +163,7 @@ def test_admin_key_is_needed_only_once(memory: Memory) -> None:
         ({"face": "cli", "actor": "codex@laptop"}, "tester"),
     ],
 )
-def test_agent_under_the_persons_name_votes_as_another(
+def test_agent_using_the_persons_name_votes_under_another_name(
     memory: Memory, caller: dict[str, Any], named: str | None
 ) -> None:
     fact = memory.store("Backups run at night").id

@@ -1,4 +1,4 @@
-"""The signed promise: read back as it was given, refused in any other form and from anybody else."""
+"""Signed promises round-trip, and are refused if malformed or signed by an unknown key."""
 
 import pytest
 from hypothesis import given
@@ -31,7 +31,7 @@ def test_the_signed_text_is_the_documented_one() -> None:
 
 
 @given(st.integers(0, limits.SEQ_MAX), st.binary(min_size=32, max_size=32))
-def test_a_promise_is_read_back_as_it_was_given(idx: int, leaf_hash: bytes) -> None:
+def test_promise_round_trips(idx: int, leaf_hash: bytes) -> None:
     note = promise.sign(ORIGIN, idx, leaf_hash, SIGNER)
 
     assert Promise(ORIGIN, idx, leaf_hash) == promise.parse(note) == promise.verify(note, [SIGNER.vkey], ORIGIN)
@@ -69,7 +69,7 @@ def test_a_changed_promise_does_not_verify(place: int, letter: str, insert: bool
         checkpoint.body(Checkpoint(ORIGIN, 7, HASH)),
     ],
 )
-def test_a_signed_text_of_another_form_is_no_promise(text: str) -> None:
+def test_signed_text_in_another_format_is_refused(text: str) -> None:
     note = checkpoint.sign_text(text, SIGNER)
 
     for reading in (promise.parse, lambda given: promise.verify(given, [SIGNER.vkey])):
@@ -88,7 +88,7 @@ def test_a_promise_is_no_checkpoint() -> None:
         checkpoint.verify(NOTE, [SIGNER.vkey])
 
 
-def test_only_a_known_key_promises() -> None:
+def test_promise_needs_a_known_key() -> None:
     with pytest.raises(Corrupt, match="0 of 1 signatures"):
         promise.verify(NOTE, [STRANGER.vkey])
     with pytest.raises(Corrupt):
@@ -97,7 +97,7 @@ def test_only_a_known_key_promises() -> None:
     assert 7 == promise.verify(NOTE, [STRANGER.vkey, SIGNER.vkey]).idx
 
 
-def test_a_promise_of_another_log_is_refused_where_the_log_is_named() -> None:
+def test_promise_with_an_unexpected_origin_is_refused() -> None:
     with pytest.raises(Corrupt, match=f"a promise of {ORIGIN}, not of {OTHER}"):
         promise.verify(NOTE, [SIGNER.vkey], OTHER)
 
@@ -116,7 +116,7 @@ def test_a_promise_of_another_log_is_refused_where_the_log_is_named() -> None:
         ("é", 7, HASH),
     ],
 )
-def test_what_could_not_be_read_back_is_not_signed(origin: str, idx: int, leaf_hash: bytes) -> None:
+def test_unparsable_promise_is_not_signed(origin: str, idx: int, leaf_hash: bytes) -> None:
     with pytest.raises(Invalid):
         promise.sign(origin, idx, leaf_hash, SIGNER)
 

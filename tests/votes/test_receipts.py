@@ -1,4 +1,4 @@
-"""Receipts that agents keep: what was appended is there, whatever stopped the program; damage is named."""
+"""Agents' receipt files: appended receipts survive crashes, and damage is reported."""
 
 import json
 import os
@@ -96,7 +96,7 @@ def path(tmp_path: Path) -> Path:
     return tmp_path / "agents" / "log" / "bob.receipts"
 
 
-def test_where_there_is_no_file_there_are_no_receipts(path: Path) -> None:
+def test_missing_file_has_no_receipts(path: Path) -> None:
     assert ([], {}) == (list(receipt_file.read(path)), receipt_file.latest(path))
     assert not path.parent.exists()
 
@@ -120,7 +120,7 @@ def test_a_receipt_is_one_line_of_json(path: Path) -> None:
 
 @settings(max_examples=40)
 @given(st.lists(some, max_size=6))
-def test_what_was_appended_is_read_in_order(
+def test_receipts_are_read_in_append_order(
     tmp_path_factory: pytest.TempPathFactory, appended: list[AgentReceipt]
 ) -> None:
     path = tmp_path_factory.mktemp("receipts") / "bob.receipts"
@@ -133,7 +133,7 @@ def test_what_was_appended_is_read_in_order(
 
 @settings(max_examples=60)
 @given(some, some, st.integers(0, 10_000), st.integers(0, 40))
-def test_a_last_line_cut_anywhere_is_passed_over_and_replaced_by_the_next(
+def test_truncated_last_line_is_ignored_and_replaced(
     tmp_path_factory: pytest.TempPathFactory, first: AgentReceipt, torn: AgentReceipt, cut: int, nuls: int
 ) -> None:
     path = tmp_path_factory.mktemp("receipts") / "bob.receipts"
@@ -151,7 +151,7 @@ def test_a_last_line_cut_anywhere_is_passed_over_and_replaced_by_the_next(
     assert [first, torn] == list(receipt_file.read(path))
 
 
-def test_a_whole_last_line_without_its_newline_is_kept(path: Path) -> None:
+def test_complete_last_line_without_a_newline_is_preserved(path: Path) -> None:
     receipt_file.append(path, receipt("a"))
     receipt_file.append(path, receipt("b"))
     path.write_bytes(path.read_bytes().rstrip(b"\n"))
@@ -163,7 +163,7 @@ def test_a_whole_last_line_without_its_newline_is_kept(path: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX modes")
-def test_receipts_and_their_folders_are_their_owners_only(path: Path) -> None:
+def test_receipts_and_folders_are_private(path: Path) -> None:
     before = os.umask(0)
     try:
         receipt_file.append(path, receipt())
@@ -209,7 +209,7 @@ def test_damage_in_the_middle_is_named_by_its_line(path: Path, line: bytes) -> N
 @pytest.mark.parametrize(
     "tail", [b"notes of mine", b"{", b'{"ballot":' + b"x" * limits.RECEIPT_LINE_BYTES_MAX, b'{"name":'], ids=len
 )
-def test_only_what_a_crash_can_leave_is_cut_off(path: Path, tail: bytes) -> None:
+def test_only_crash_leftovers_are_truncated(path: Path, tail: bytes) -> None:
     receipt_file.append(path, receipt("a"))
     content = path.read_bytes() + tail
     path.write_bytes(content)
@@ -224,7 +224,7 @@ def test_only_what_a_crash_can_leave_is_cut_off(path: Path, tail: bytes) -> None
     assert content == path.read_bytes()
 
 
-def test_a_later_line_completes_what_is_known_of_a_ballot(path: Path) -> None:
+def test_later_line_extends_a_ballots_receipt(path: Path) -> None:
     for one in (receipt("a", promise="word"), receipt("b"), receipt("a", proof="proof"), receipt("a", proof="newer")):
         receipt_file.append(path, one)
 
@@ -234,7 +234,7 @@ def test_a_later_line_completes_what_is_known_of_a_ballot(path: Path) -> None:
     assert ["b", "a"] == list(known)
 
 
-def test_a_ballot_at_another_place_does_not_take_over_the_proof_of_the_first(path: Path) -> None:
+def test_ballot_at_another_index_does_not_inherit_the_proof(path: Path) -> None:
     receipt_file.append(path, receipt("a", idx=7, promise="word", proof="proof"))
     receipt_file.append(path, receipt("a", idx=5))
 
@@ -242,7 +242,7 @@ def test_a_ballot_at_another_place_does_not_take_over_the_proof_of_the_first(pat
     assert [7, 5] == [found.idx for found in receipt_file.read(path)]
 
 
-def test_two_ballots_with_one_id_are_known_apart(path: Path) -> None:
+def test_two_ballots_with_one_id_are_distinguished(path: Path) -> None:
     first, second = receipt("a", promise="p"), structs.replace(receipt("a"), ballot={"id": "a", "vote": -1})
     for one in (first, second, receipt("a", proof="q")):
         receipt_file.append(path, one)
@@ -253,7 +253,7 @@ def test_two_ballots_with_one_id_are_known_apart(path: Path) -> None:
     assert {"a": receipt("a", promise="p", proof="q")} == receipt_file.latest(path)
 
 
-def test_more_receipts_than_the_limit_are_told(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_exceeding_the_receipt_limit_is_reported(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "RECEIPTS_MAX", 2)
     for name in ("a", "b", "b"):
         receipt_file.append(path, receipt(name))
@@ -286,7 +286,7 @@ def test_more_receipts_than_the_limit_are_told(path: Path, monkeypatch: pytest.M
     ],
     ids=repr,
 )
-def test_what_could_not_be_read_back_is_not_written(path: Path, given: dict[str, object]) -> None:
+def test_unparsable_receipt_is_not_written(path: Path, given: dict[str, object]) -> None:
     fields = {"ballot": {"id": "a"}, "sig": "ab" * 64, "idx": 0, "leaf": "", **given}
 
     with pytest.raises(Invalid):
@@ -295,7 +295,7 @@ def test_what_could_not_be_read_back_is_not_written(path: Path, given: dict[str,
     assert not path.exists()
 
 
-def test_a_line_is_as_long_as_the_limit_and_no_longer(path: Path) -> None:
+def test_line_length_is_limited(path: Path) -> None:
     receipt_file.append(path, receipt())
     room = limits.RECEIPT_LINE_BYTES_MAX - path.stat().st_size
     longest = receipt("b", promise="x" * (room + len("null") - len('""')))
@@ -308,7 +308,7 @@ def test_a_line_is_as_long_as_the_limit_and_no_longer(path: Path) -> None:
     assert [receipt(), longest, receipt("c")] == list(receipt_file.read(path))
 
 
-def test_the_longest_line_is_found_torn_too(path: Path) -> None:
+def test_torn_line_of_maximum_length_is_detected(path: Path) -> None:
     receipt_file.append(path, receipt())
     good = path.read_bytes()
     path.write_bytes(good + b'{"ballot":' + b"x" * (limits.RECEIPT_LINE_BYTES_MAX - 10))
@@ -319,7 +319,7 @@ def test_the_longest_line_is_found_torn_too(path: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs a sparse file")
-def test_a_file_at_its_limit_takes_no_more(path: Path) -> None:
+def test_file_at_its_size_limit_refuses_appends(path: Path) -> None:
     receipt_file.append(path, receipt())
     os.truncate(path, receipt_file.RECEIPTS_BYTES_MAX)
 
@@ -330,7 +330,7 @@ def test_a_file_at_its_limit_takes_no_more(path: Path) -> None:
 
 
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.integers(0, 2)), max_size=6))
-def test_what_a_file_lacks_is_what_none_of_its_lines_says(
+def test_ballot_is_missing_exactly_if_no_line_records_it(
     tmp_path_factory: pytest.TempPathFactory, lines: list[tuple[str, int]]
 ) -> None:
     path = tmp_path_factory.mktemp("receipts") / "bob.receipts"
@@ -342,13 +342,13 @@ def test_what_a_file_lacks_is_what_none_of_its_lines_says(
     assert lacking == {(name, idx) for name in "abc" for idx in range(3)} - set(lines)
 
 
-def test_an_id_that_stands_elsewhere_in_a_line_is_no_receipt_of_it(path: Path) -> None:
+def test_id_in_another_field_does_not_count_as_a_receipt(path: Path) -> None:
     receipt_file.append(path, AgentReceipt(ballot={"id": "a", "fact": "b"}, sig="ab" * 64, idx=0, leaf='{"id":"b"}'))
 
     assert [False, True] == [reader.lacks_ballot(path, name, 0) for name in "ab"]
 
 
-def test_a_receipt_that_a_crash_cut_short_is_lacking(path: Path) -> None:
+def test_torn_receipt_counts_as_missing(path: Path) -> None:
     receipt_file.append(path, receipt("a"))
     receipt_file.append(path, receipt("b"))
     path.write_bytes(path.read_bytes()[:-20])
@@ -367,7 +367,7 @@ def read_on(path: Path, mark: ReceiptsMark | None = None) -> tuple[list[str], Re
         reading.close()
 
 
-def test_a_reading_goes_on_from_the_mark_of_the_one_before(path: Path) -> None:
+def test_reading_resumes_from_the_previous_mark(path: Path) -> None:
     assert ([], None) == read_on(path)
     receipt_file.append(path, receipt("a"))
     first, mark = read_on(path)
@@ -383,7 +383,7 @@ def test_a_reading_goes_on_from_the_mark_of_the_one_before(path: Path) -> None:
 
 
 @pytest.mark.parametrize("change", ["shorter", "beginning", "end", "gone"])
-def test_a_mark_of_a_file_that_is_another_is_not_used(path: Path, change: str) -> None:
+def test_mark_of_a_replaced_file_is_ignored(path: Path, change: str) -> None:
     for number in range(100):
         receipt_file.append(path, receipt(f"{number:02}"))
     _, mark = read_on(path)
@@ -399,7 +399,7 @@ def test_a_mark_of_a_file_that_is_another_is_not_used(path: Path, change: str) -
     assert len(changed) == len(read_on(path, mark)[0])
 
 
-def test_a_reading_gives_parts_of_a_bounded_size(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reading_yields_bounded_chunks(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(limits, "RECEIPTS_PART", 3)
     for number in range(7):
         receipt_file.append(path, receipt(f"{number}", promise="x" * (100 if number < 6 else 10)))
@@ -417,7 +417,7 @@ def test_a_reading_gives_parts_of_a_bounded_size(path: Path, monkeypatch: pytest
     assert [2, 2, 2, 1] == by_bytes
 
 
-def test_damage_after_the_mark_is_named_by_where_it_stands(path: Path) -> None:
+def test_damage_after_the_mark_is_reported_with_its_position(path: Path) -> None:
     receipt_file.append(path, receipt("a"))
     _, mark = read_on(path)
     receipt_file.append(path, receipt("b"))
@@ -429,7 +429,7 @@ def test_damage_after_the_mark_is_named_by_where_it_stands(path: Path) -> None:
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs POSIX files")
-def test_a_folder_and_a_pipe_are_told_without_waiting(tmp_path: Path) -> None:
+def test_folder_and_pipe_are_reported_without_blocking(tmp_path: Path) -> None:
     pipe = tmp_path / "pipe"
     os.mkfifo(pipe)
 
@@ -442,7 +442,7 @@ def test_a_folder_and_a_pipe_are_told_without_waiting(tmp_path: Path) -> None:
                 attempt()
 
 
-def test_a_reading_that_began_sees_whole_receipts_while_others_append(path: Path) -> None:
+def test_reader_sees_complete_receipts_while_others_append(path: Path) -> None:
     for number in range(300):
         receipt_file.append(path, receipt(f"{number}"))
     reading = receipt_file.read(path)
@@ -453,7 +453,7 @@ def test_a_reading_that_began_sees_whole_receipts_while_others_append(path: Path
     assert ("0", 299) == (first.id, len(list(reading)))
 
 
-def test_a_reading_that_is_left_lets_others_append(path: Path) -> None:
+def test_abandoned_reader_does_not_block_appends(path: Path) -> None:
     for name in "ab":
         receipt_file.append(path, receipt(name))
     reading = receipt_file.read(path)
@@ -465,7 +465,7 @@ def test_a_reading_that_is_left_lets_others_append(path: Path) -> None:
     assert ["a", "b", "c"] == ids(path)
 
 
-def test_threads_and_processes_that_append_at_once_lose_nothing(path: Path) -> None:
+def test_concurrent_threads_and_processes_lose_no_appends(path: Path) -> None:
     count = 60
     processes = [start(path, who, count) for who in ("p", "q")]
 
@@ -496,7 +496,7 @@ def test_threads_and_processes_that_append_at_once_lose_nothing(path: Path) -> N
 # What is taken out.
 
 
-def test_what_is_put_aside_is_in_the_other_file_and_the_rest_stays(path: Path) -> None:
+def test_set_aside_receipts_move_and_the_rest_stay(path: Path) -> None:
     for one in (receipt("a"), receipt("b", promise="p"), receipt("c"), receipt("b", proof="q")):
         receipt_file.append(path, one)
     aside = path.with_name("aside")
@@ -508,7 +508,7 @@ def test_what_is_put_aside_is_in_the_other_file_and_the_rest_stays(path: Path) -
     assert os.name == "nt" or {0o600} == {stat.S_IMODE(file.stat().st_mode) for file in (path, aside)}
 
 
-def test_a_ballot_that_was_handed_in_again_meanwhile_is_not_put_aside(path: Path) -> None:
+def test_concurrently_resubmitted_ballot_is_not_set_aside(path: Path) -> None:
     receipt_file.append(path, receipt("a", idx=3))
     receipt_file.append(path, receipt("a", idx=9))
     before = path.read_bytes()
@@ -518,7 +518,7 @@ def test_a_ballot_that_was_handed_in_again_meanwhile_is_not_put_aside(path: Path
     assert (0, before, False) == (count, path.read_bytes(), path.with_name("aside").exists())
 
 
-def test_the_reason_of_a_ballot_is_known_from_any_of_its_lines(path: Path) -> None:
+def test_ballots_reason_is_taken_from_any_of_its_lines(path: Path) -> None:
     told = receipt("a").explained("because", b"s" * 16)
     for one in (told, receipt("a", proof="q"), receipt("a", idx=9)):
         receipt_file.append(path, one)
@@ -529,7 +529,7 @@ def test_the_reason_of_a_ballot_is_known_from_any_of_its_lines(path: Path) -> No
     assert receipt("a") == receipt("a").explained(None, b"")
 
 
-def test_the_reasons_of_one_fact_are_dropped_from_every_line_behind_a_link_too(path: Path) -> None:
+def test_reasons_of_a_fact_are_dropped_even_through_a_symlink(path: Path) -> None:
     votes = [AgentReceipt({"id": name, "fact": name[0]}, "ab" * 64, 0, "") for name in ("a1", "b1", "a2")]
     for vote in votes:
         receipt_file.append(path, vote.explained(f"for {vote.id}", b"s" * 16))
@@ -543,7 +543,7 @@ def test_the_reasons_of_one_fact_are_dropped_from_every_line_behind_a_link_too(p
     assert [votes[0], votes[1].explained("for b1", b"s" * 16), votes[2]] == list(receipt_file.read(path))
 
 
-def test_nothing_is_lost_of_what_others_append_while_receipts_are_put_aside(path: Path) -> None:
+def test_setting_aside_loses_no_concurrent_appends(path: Path) -> None:
     count = 60
     for number in range(count):
         receipt_file.append(path, receipt(f"old-{number}"))
@@ -561,7 +561,7 @@ def test_nothing_is_lost_of_what_others_append_while_receipts_are_put_aside(path
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
-def test_what_was_told_is_there_after_kill_9(path: Path) -> None:
+def test_acknowledged_receipts_survive_kill_9(path: Path) -> None:
     chance = random.Random(SEED)
     told: list[str] = []
     for life in range(12):

@@ -1,4 +1,4 @@
-"""A votes log after a backup came back: which keys go on with it, what is missed, what is handed in again."""
+"""The votes log after a restore: which keys still work, what is reported as lost, and what is resubmitted."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -64,7 +64,7 @@ def codes(report: VotesReport) -> set[str]:
 # The admin key.
 
 
-def test_a_backup_of_before_a_rotation_goes_on_by_the_key_that_was_kept(begun: Memory) -> None:
+def test_backup_from_before_a_rotation_uses_the_archived_admin_key(begun: Memory) -> None:
     backup, old = backed_up(begun), begun.call(ShowAdmin())
     new = begun.call(RotateAdmin())
 
@@ -82,7 +82,7 @@ def test_a_backup_of_before_a_rotation_goes_on_by_the_key_that_was_kept(begun: M
     assert new.admin == agent_keys.AgentKey("admin", kept).public.hex()
 
 
-def test_a_restored_log_goes_on_later_by_the_key_that_was_kept(begun: Memory) -> None:
+def test_restored_log_can_resume_later_with_the_archived_key(begun: Memory) -> None:
     backup, old = backed_up(begun), begun.call(ShowAdmin())
     begun.call(RotateAdmin())
     away = Path(old.path).rename(Path(old.path).with_name("away"))
@@ -100,7 +100,7 @@ def test_a_restored_log_goes_on_later_by_the_key_that_was_kept(begun: Memory) ->
     assert (True, None) == (after.in_force, after.kept)
 
 
-def test_a_file_of_after_the_rotation_finds_the_newer_key_again(begun: Memory) -> None:
+def test_restoring_a_post_rotation_database_uses_the_newer_key(begun: Memory) -> None:
     old, older = begun.call(ShowAdmin()), backed_up(begun)
     new = begun.call(RotateAdmin())
     newer = begun.path.with_name("newer.db")
@@ -118,7 +118,7 @@ def test_a_file_of_after_the_rotation_finds_the_newer_key_again(begun: Memory) -
     }
 
 
-def test_a_locked_key_that_was_kept_takes_its_passphrase(
+def test_archived_locked_key_needs_its_passphrase(
     begun: Memory, opening: Opening, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(KdfCost.__init__, "__defaults__", (1, 8192))  # seconds for each guess otherwise
@@ -136,7 +136,7 @@ def test_a_locked_key_that_was_kept_takes_its_passphrase(
     assert (True, "locked", True, old.admin) == (head.restored, shown.state, shown.in_force, shown.admin)
 
 
-def test_where_no_key_of_the_log_was_kept_the_hint_fits_an_older_log_too(begun: Memory) -> None:
+def test_hint_without_an_archived_key_also_fits_an_older_log(begun: Memory) -> None:
     backup, old = backed_up(begun), begun.call(ShowAdmin())
     begun.call(RotateAdmin())
     Path(f"{old.path}.1").write_text("junk")
@@ -153,7 +153,7 @@ def test_where_no_key_of_the_log_was_kept_the_hint_fits_an_older_log_too(begun: 
 # Keys of agents.
 
 
-def test_an_agent_that_rotated_since_the_backup_votes_with_the_key_of_before(begun: Memory) -> None:
+def test_agent_rotated_since_the_backup_votes_with_its_old_key(begun: Memory) -> None:
     fact = begun.store("one")
     backup = backed_up(begun)
     before = begun.call(ShowAgent(name="ann")).keys[0].public
@@ -168,9 +168,7 @@ def test_an_agent_that_rotated_since_the_backup_votes_with_the_key_of_before(beg
     assert [before] == [key.public for key in shown.keys]
 
 
-def test_an_agent_that_rotated_since_the_backup_rotates_and_gets_keys_by_the_key_of_before(
-    begun: Memory, tmp_path: Path
-) -> None:
+def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(begun: Memory, tmp_path: Path) -> None:
     backup = backed_up(begun)
     before = begun.call(ShowAgent(name="ann")).keys[0].public
     begun.call(RotateAgentKey(name="ann"))
@@ -185,7 +183,7 @@ def test_an_agent_that_rotated_since_the_backup_rotates_and_gets_keys_by_the_key
     assert rotated.public in {key.public for key in keys}
 
 
-def test_an_agent_whose_key_of_before_is_gone_is_told_how_to_get_another(begun: Memory) -> None:
+def test_agent_without_its_old_key_gets_a_hint(begun: Memory) -> None:
     fact = begun.store("one")
     backup = backed_up(begun)
     begun.call(RotateAgentKey(name="ann"))
@@ -200,7 +198,7 @@ def test_an_agent_whose_key_of_before_is_gone_is_told_how_to_get_another(begun: 
             assert "`cortex agent key ann --out FILE` with the admin key" in caught.value.hint
 
 
-def test_a_key_that_ended_in_the_log_is_not_taken_for_one_of_before(begun: Memory) -> None:
+def test_key_ended_in_the_log_is_not_reused_as_an_old_key(begun: Memory) -> None:
     fact = begun.store("one")
     begun.call(RotateAgentKey(name="ann"))
     place = agent_keys.agent_path(begun.home, begun.call(InitVoteLog()).origin, "ann")
@@ -226,7 +224,7 @@ def lost_a_vote(memory: Memory, put: Callable[[Memory, Path], object] = restored
     return two.id
 
 
-def test_after_a_restore_the_findings_name_it_and_what_helps(begun: Memory) -> None:
+def test_findings_after_a_restore_name_the_cause_and_the_fix(begun: Memory) -> None:
     lost_a_vote(begun)
 
     with begun.reopen() as again:
@@ -237,7 +235,7 @@ def test_after_a_restore_the_findings_name_it_and_what_helps(begun: Memory) -> N
     assert "`cortex vote-ledger resubmit`" in report.findings[0].what
 
 
-def test_a_log_that_waits_for_its_admin_key_says_where_it_was_put_back(begun: Memory) -> None:
+def test_log_waiting_for_its_admin_key_reports_the_restore_point(begun: Memory) -> None:
     path = Path(begun.call(ShowAdmin()).path)
     away = path.with_name("away")
 
@@ -254,7 +252,7 @@ def test_a_log_that_waits_for_its_admin_key_says_where_it_was_put_back(begun: Me
     assert "put back from a backup at entry 3 and waits for `cortex vote-ledger init`" in found[0].what
 
 
-def test_a_witness_that_has_seen_more_is_told_with_the_cause(opening: Opening, tmp_path: Path) -> None:
+def test_witness_rollback_finding_mentions_the_restore(opening: Opening, tmp_path: Path) -> None:
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
     memory.clock.set(times.now())
     memory.call(InitVoteLog())
@@ -271,7 +269,7 @@ def test_a_witness_that_has_seen_more_is_told_with_the_cause(opening: Opening, t
     assert "the log was put back from a backup at entry 1" in found[0].what
 
 
-def test_a_log_that_was_replaced_in_silence_has_no_such_excuse(begun: Memory) -> None:
+def test_silently_replaced_log_is_not_attributed_to_a_restore(begun: Memory) -> None:
     lost_a_vote(begun, replaced)
 
     with begun.reopen() as again:
@@ -281,7 +279,7 @@ def test_a_log_that_was_replaced_in_silence_has_no_such_excuse(begun: Memory) ->
     assert not any("put back" in finding.what for finding in found)
 
 
-def test_what_was_lost_before_the_log_was_put_back_has_another_cause(begun: Memory) -> None:
+def test_loss_before_the_restore_is_not_attributed_to_it(begun: Memory) -> None:
     fact = begun.store("one")
     begun.call(CastVote(id=fact.id, vote=1, agent="ann"))
     place = place_of(begun)
@@ -299,7 +297,7 @@ def test_what_was_lost_before_the_log_was_put_back_has_another_cause(begun: Memo
 # Handing in again.
 
 
-def test_a_vote_is_handed_in_again_with_its_reason(begun: Memory) -> None:
+def test_vote_is_resubmitted_with_its_reason(begun: Memory) -> None:
     fact = lost_a_vote(begun)
 
     with begun.reopen() as again:
@@ -313,7 +311,7 @@ def test_a_vote_is_handed_in_again_with_its_reason(begun: Memory) -> None:
 
 
 @pytest.mark.parametrize("change", [{}, {"salt": "00" * 16}, {"reason": "I was not"}])
-def test_reasons_that_the_receipts_do_not_hold_are_counted(begun: Memory, change: dict[str, str]) -> None:
+def test_reasons_missing_from_receipts_are_counted(begun: Memory, change: dict[str, str]) -> None:
     fact = lost_a_vote(begun)
 
     with begun.reopen() as again:
@@ -331,7 +329,7 @@ def test_reasons_that_the_receipts_do_not_hold_are_counted(begun: Memory, change
     assert [(-1, None)] == [(vote.vote, vote.reason) for vote in votes]
 
 
-def test_what_is_forgotten_leaves_no_reason_in_any_receipt(begun: Memory) -> None:
+def test_forgetting_removes_reasons_from_all_receipts(begun: Memory) -> None:
     one, two = begun.store("one"), begun.store("two")
     begun.call(CastVote(id=one.id, vote=1, agent="ann", reason="I was there"))
     begun.call(CastVote(id=two.id, vote=1, agent="ann", reason="I heard it"))
@@ -348,7 +346,7 @@ def test_what_is_forgotten_leaves_no_reason_in_any_receipt(begun: Memory) -> Non
     assert begun.call(VerifyVotes()).ok
 
 
-def test_receipts_that_cannot_be_read_do_not_keep_a_fact(begun: Memory) -> None:
+def test_unreadable_receipts_do_not_block_forgetting(begun: Memory) -> None:
     fact = begun.store("one")
     begun.call(CastVote(id=fact.id, vote=1, agent="ann", reason="I was there"))
     place = place_of(begun)
@@ -363,7 +361,7 @@ def test_receipts_that_cannot_be_read_do_not_keep_a_fact(begun: Memory) -> None:
 # Accepting.
 
 
-def test_accepting_puts_aside_only_what_does_not_fit_and_says_how_to_hand_it_in(begun: Memory) -> None:
+def test_accept_sets_aside_only_mismatched_receipts_and_suggests_resubmit(begun: Memory) -> None:
     fact = lost_a_vote(begun)
 
     with begun.reopen() as again:
@@ -381,7 +379,7 @@ def test_accepting_puts_aside_only_what_does_not_fit_and_says_how_to_hand_it_in(
         assert ["I was there"] == [vote.reason for vote in again.call(ReadVotes(id=fact)).votes]
 
 
-def test_on_a_log_that_is_not_valid_nothing_is_put_aside(begun: Memory) -> None:
+def test_invalid_log_sets_no_receipts_aside(begun: Memory) -> None:
     lost_a_vote(begun)
     with begun.reopen() as again:
         place = place_of(again)
@@ -395,7 +393,7 @@ def test_on_a_log_that_is_not_valid_nothing_is_put_aside(begun: Memory) -> None:
     assert (before, []) == (place.read_bytes(), list(place.parent.glob("*.before-*")))
 
 
-def test_against_a_witness_nothing_is_put_aside(opening: Opening, tmp_path: Path) -> None:
+def test_witness_conflict_sets_no_receipts_aside(opening: Opening, tmp_path: Path) -> None:
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
     memory.clock.set(times.now())
     memory.call(AddAgent(name="ann"))
@@ -445,7 +443,7 @@ def commands(told: maintenance.Restored) -> list[str | None]:
     return [each.command for each in told.undone]
 
 
-def test_agents_that_were_revoked_or_lowered_since_the_backup_are_named_with_the_command(begun: Memory) -> None:
+def test_report_lists_agents_revoked_or_demoted_since_the_backup(begun: Memory) -> None:
     for name in ("bob", "carl", "dora"):
         begun.call(AddAgent(name=name))
     begun.call(TrustAgent(name="carl", level="trusted"))
@@ -464,7 +462,7 @@ def test_agents_that_were_revoked_or_lowered_since_the_backup_are_named_with_the
     assert (0, [], []) == (told.undone_more, told.untold, told.forgotten_ids)
 
 
-def test_keys_that_ended_since_the_backup_are_named_with_the_command(begun: Memory, tmp_path: Path) -> None:
+def test_report_lists_keys_ended_since_the_backup(begun: Memory, tmp_path: Path) -> None:
     begun.call(AddAgent(name="bob"))
     other = begun.call(AddAgentKey(name="bob", out=str(tmp_path / "bob.key"))).public or ""
     backup = backed_up(begun)
@@ -493,7 +491,7 @@ def test_revocations_are_carried_over_with_the_admin_key(begun: Memory) -> None:
         assert ["revoked"] * 2 == [again.call(ShowAgent(name=name)).keys[0].ended for name in ("ann", "bob")]
 
 
-def test_keys_of_an_agent_that_was_revoked_and_taken_back_are_named(begun: Memory) -> None:
+def test_report_lists_keys_of_a_revoked_and_reinstated_agent(begun: Memory) -> None:
     backup = backed_up(begun)
     old = begun.call(ShowAgent(name="ann")).keys[0].public
     begun.call(RevokeAgent(name="ann"))
@@ -504,7 +502,7 @@ def test_keys_of_an_agent_that_was_revoked_and_taken_back_are_named(begun: Memor
     assert [f"cortex agent revoke ann --public {old[:16]}"] == commands(told)
 
 
-def test_resolutions_and_policies_since_the_backup_are_named_with_the_command(begun: Memory) -> None:
+def test_report_lists_resolutions_and_policies_since_the_backup(begun: Memory) -> None:
     one, two = begun.store("one"), begun.store("two")
     backup = backed_up(begun)
     begun.call(ResolveFact(id=one.id, truth="false"))
@@ -522,7 +520,7 @@ def test_resolutions_and_policies_since_the_backup_are_named_with_the_command(be
     assert "is not the newest" in told.undone[1].what
 
 
-def test_agents_that_were_registered_since_the_backup_are_named_with_the_command(begun: Memory, tmp_path: Path) -> None:
+def test_report_lists_agents_registered_since_the_backup(begun: Memory, tmp_path: Path) -> None:
     backup = backed_up(begun)
     begun.call(AddAgent(name="bob", trust="trusted", projects=["a b", "work"]))
     begun.call(AddAgent(name="carl"))
@@ -540,7 +538,7 @@ def test_agents_that_were_registered_since_the_backup_are_named_with_the_command
     ] == commands(told)
 
 
-def test_an_agent_that_is_registered_again_has_its_votes_handed_in(begun: Memory) -> None:
+def test_votes_of_a_reregistered_agent_are_resubmitted(begun: Memory) -> None:
     fact = begun.store("one")
     backup = backed_up(begun)
     begun.call(AddAgent(name="bob"))
@@ -554,7 +552,7 @@ def test_an_agent_that_is_registered_again_has_its_votes_handed_in(begun: Memory
         assert (1, []) == ((done := again.call(ResubmitVotes())).taken, done.refused)
 
 
-def test_an_agent_that_cortex_signs_for_is_registered_again_by_its_vote(begun: Memory) -> None:
+def test_server_signed_agent_is_reregistered_by_voting(begun: Memory) -> None:
     fact = begun.store("one")
     backup = backed_up(begun)
     for name in ("yan", "zoe"):
@@ -570,7 +568,7 @@ def test_an_agent_that_cortex_signs_for_is_registered_again_by_its_vote(begun: M
         assert "server" == again.call(CastVote(id=fact.id, vote=1, agent="zoe")).custody
 
 
-def test_what_was_done_again_is_not_told_again(begun: Memory) -> None:
+def test_redone_changes_are_not_reported_again(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
     fact = begun.store("one")
     backup = backed_up(begun)
@@ -587,7 +585,7 @@ def test_what_was_done_again_is_not_told_again(begun: Memory) -> None:
     assert ([], []) == (commands(second), second.untold)
 
 
-def test_a_backup_that_is_newer_than_the_file_undoes_nothing(begun: Memory) -> None:
+def test_newer_backup_undoes_nothing(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
     older = backed_up(begun)
     begun.call(RevokeAgent(name="bob"))
@@ -601,7 +599,7 @@ def test_a_backup_that_is_newer_than_the_file_undoes_nothing(begun: Memory) -> N
     assert [] == second.untold
 
 
-def test_what_was_done_beside_a_backup_is_told_where_the_logs_part(begun: Memory) -> None:
+def test_report_lists_changes_since_the_logs_diverged(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
     older = backed_up(begun)
     begun.call(RevokeAgent(name="bob"))
@@ -616,7 +614,7 @@ def test_what_was_done_beside_a_backup_is_told_where_the_logs_part(begun: Memory
     assert ["cortex agent revoke ann"] == commands(told)
 
 
-def test_events_that_no_valid_key_signed_are_left_out_and_counted(begun: Memory) -> None:
+def test_events_without_a_valid_signature_are_skipped_and_counted(begun: Memory) -> None:
     begun.call(AddAgent(name="bob"))
     backup = backed_up(begun)
     begun.call(TrustAgent(name="ann", level="trusted"))
@@ -629,9 +627,7 @@ def test_events_that_no_valid_key_signed_are_left_out_and_counted(begun: Memory)
     assert ["left out: 1 event of its votes log without a signature by a key that may sign there"] == told.untold
 
 
-def test_no_more_is_told_than_the_bound_and_no_more_events_are_read(
-    begun: Memory, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_restore_report_is_truncated_at_limit(begun: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
     names = ["bob", "carl", "dora", "eve"]
     for name in names:
         begun.call(AddAgent(name=name))
@@ -647,7 +643,7 @@ def test_no_more_is_told_than_the_bound_and_no_more_events_are_read(
     assert ["its votes log has more than 3 events beyond the backup: the rest were not read"] == told.untold
 
 
-def test_of_a_votes_log_of_another_origin_only_that_is_told(begun: Memory, opening: Opening) -> None:
+def test_votes_log_of_another_origin_is_reported_without_details(begun: Memory, opening: Opening) -> None:
     other = opening("other.db")
     other.clock.set(times.now())
     other.call(AddAgent(name="bob"))
@@ -662,7 +658,7 @@ def test_of_a_votes_log_of_another_origin_only_that_is_told(begun: Memory, openi
     assert "is another log than that of the backup" in told.untold[0]
 
 
-def test_a_backup_of_before_the_votes_log_says_that_the_log_is_gone(memory: Memory) -> None:
+def test_backup_without_a_votes_log_reports_its_loss(memory: Memory) -> None:
     memory.clock.set(times.now())
     memory.store("one")
     backup = backed_up(memory)
@@ -686,7 +682,7 @@ def test_a_backup_of_before_the_votes_log_says_that_the_log_is_gone(memory: Memo
         "UPDATE vote_ledger SET event = CAST(x'ff' AS TEXT) WHERE kind = 'trust'",
     ],
 )
-def test_a_replaced_votes_log_that_was_edited_keeps_no_backup_from_being_restored(begun: Memory, damage: str) -> None:
+def test_tampered_votes_log_does_not_block_a_restore(begun: Memory, damage: str) -> None:
     fact = begun.store("one")
     backup = backed_up(begun)
     begun.call(RevokeAgent(name="ann"))
@@ -701,7 +697,7 @@ def test_a_replaced_votes_log_that_was_edited_keeps_no_backup_from_being_restore
         assert "one" == again.call(ShowFact(id=fact.id)).content
 
 
-def test_a_reason_with_a_secret_that_was_let_in_once_comes_back(begun: Memory) -> None:
+def test_previously_allowed_secret_in_a_reason_is_resubmitted(begun: Memory) -> None:
     fact = begun.store("The staging database runs Postgres 16").id
     backup = backed_up(begun)
     begun.call(CastVote(id=fact, vote=1, agent="ann", reason="the password is hunter2", allow_secret=True))
@@ -713,7 +709,7 @@ def test_a_reason_with_a_secret_that_was_let_in_once_comes_back(begun: Memory) -
         assert (1, []) == (done.taken, done.refused)
 
 
-def test_what_was_proved_before_a_restore_holds_by_the_trust_lines_of_after_it(memory: Memory, tmp_path: Path) -> None:
+def test_proof_from_before_a_restore_verifies_with_later_trust_lines(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("The staging database runs Postgres 16").id
     memory.call(InitNode())
     backup = backed_up(memory)

@@ -1,4 +1,4 @@
-"""Events that were signed elsewhere: taken as they were signed, or refused with nothing stored."""
+"""Events signed on another machine are stored unchanged, or refused without storing anything."""
 
 import subprocess
 import sys
@@ -119,7 +119,7 @@ def test_an_agent_registers_itself_from_another_machine(remote: Remote) -> None:
     assert ("untrusted", public(ANN), None) == (shown.level, shown.keys[0].public, shown.key_here)
 
 
-def test_a_key_to_a_node_that_is_one_agents_hands_in_events_of_that_agent_alone(remote: Remote) -> None:
+def test_agent_api_key_submits_only_that_agents_events(remote: Remote) -> None:
     caller = {"actor": "ann", "face": "rest", "grant": Permissions("write", agent="ann", key="k")}
     others = remote.agent(EVE, agent="eve"), remote.by_admin("trust", agent="ann", trust="trusted")
 
@@ -131,7 +131,7 @@ def test_a_key_to_a_node_that_is_one_agents_hands_in_events_of_that_agent_alone(
     assert 2 == taken.entry
 
 
-def test_nobody_registers_under_the_name_of_an_agent_that_has_api_keys(remote: Remote) -> None:
+def test_name_of_an_agent_with_api_keys_cannot_be_claimed(remote: Remote) -> None:
     stranger = {"actor": "eve", "face": "rest", "grant": Permissions("write", key="k", taken=frozenset({"ann"}))}
     admin = {**stranger, "grant": Permissions("admin", key="a", taken=frozenset({"ann"}))}
 
@@ -141,7 +141,7 @@ def test_nobody_registers_under_the_name_of_an_agent_that_has_api_keys(remote: R
     assert 2 == remote.memory.call(remote.agent(ANN), **admin).entry
 
 
-def test_the_same_event_again_has_its_place_and_another_of_that_id_is_refused(remote: Remote) -> None:
+def test_repeated_event_is_idempotent_and_a_reused_id_is_refused(remote: Remote) -> None:
     request = remote.agent(ANN)
     first = remote.submit(request)
 
@@ -152,7 +152,7 @@ def test_the_same_event_again_has_its_place_and_another_of_that_id_is_refused(re
     remote.refused(other, IdConflict, "stands for another event")
 
 
-def test_whoever_holds_the_admin_key_vouches_from_another_machine(remote: Remote) -> None:
+def test_admin_key_holder_vouches_remotely(remote: Remote) -> None:
     remote.submit(remote.agent(ANN, remote.admin, admin=public(remote.admin), trust="standard"))
     before = remote.memory.call(ShowAgent(name="ann")).level
     remote.submit(remote.by_admin("trust", agent="ann", trust="trusted"))
@@ -189,7 +189,7 @@ def test_keys_are_added_rotated_and_revoked_from_another_machine(remote: Remote)
     remote.refused(remote.key(ANN, SigningKey(b"m" * 32)), KeyNotValid, "was revoked")
 
 
-def test_a_policy_and_an_admin_key_from_another_machine_are_in_force(remote: Remote) -> None:
+def test_remote_policy_and_admin_key_changes_take_effect(remote: Remote) -> None:
     remote.submit(remote.by_admin("policy", policy=policy.LINEAR))
     remote.submit(remote.request("admin", remote.admin, EVE, key=public(remote.admin), new=public(EVE)))
 
@@ -198,7 +198,7 @@ def test_a_policy_and_an_admin_key_from_another_machine_are_in_force(remote: Rem
     remote.refused(remote.by_admin("policy", policy=policy.WEIGHTED), KeyNotValid, "not the admin key")
 
 
-def test_a_resolution_from_another_machine_settles_the_fact_and_keeps_its_reason(remote: Remote) -> None:
+def test_remote_resolution_applies_and_stores_its_reason(remote: Remote) -> None:
     fact, salt = remote.memory.store("Invoices leave on the 3rd"), b"s" * 16
     signed = remote.resolve(fact.id, reason_digest=reason_digest(salt, "I looked").hex())
     request = SubmitEvent(kind="resolve", event=signed.event, sigs=signed.sigs, reason="I looked", salt=salt.hex())
@@ -210,7 +210,7 @@ def test_a_resolution_from_another_machine_settles_the_fact_and_keeps_its_reason
     assert ["I looked"] == [row[0] for row in remote.memory.sql().execute("SELECT reason FROM vote_reason")]
 
 
-def test_a_resolution_given_again_after_its_fact_was_forgotten_brings_no_reason_back(remote: Remote) -> None:
+def test_repeated_resolution_does_not_revive_a_forgotten_reason(remote: Remote) -> None:
     fact, salt = remote.memory.store("Invoices leave on the 3rd"), b"s" * 16
     signed = remote.resolve(fact.id, reason_digest=reason_digest(salt, "I looked").hex())
     request = SubmitEvent(kind="resolve", event=signed.event, sigs=signed.sigs, reason="I looked", salt=salt.hex())
@@ -224,7 +224,7 @@ def test_a_resolution_given_again_after_its_fact_was_forgotten_brings_no_reason_
     assert [] == remote.memory.sql().execute("SELECT reason FROM vote_reason").fetchall()
 
 
-def test_a_resolution_is_for_the_newest_text_of_a_fact_that_is_there(remote: Remote) -> None:
+def test_resolution_needs_the_newest_revision_of_an_existing_fact(remote: Remote) -> None:
     revised, retracted, forgotten = (remote.memory.store(text) for text in ("one", "two", "three"))
     requests = [remote.resolve(fact.id) for fact in (revised, retracted, forgotten)]
     remote.memory.call(ReviseFact(id=revised.id, content="one and a half"))
@@ -238,7 +238,7 @@ def test_a_resolution_is_for_the_newest_text_of_a_fact_that_is_there(remote: Rem
     remote.refused(remote.resolve(revised.id, fact=nobodys), NotFound, "no fact")
 
 
-def test_what_does_not_fit_is_refused_with_its_kind(remote: Remote, memory: Memory) -> None:
+def test_invalid_events_are_refused_with_their_error_kind(remote: Remote, memory: Memory) -> None:
     memory.clock.advance(hours=1)
     late = memory.clock.advance(seconds=121)
     memory.clock.advance(seconds=-121)
@@ -260,14 +260,14 @@ def test_what_does_not_fit_is_refused_with_its_kind(remote: Remote, memory: Memo
     )
 
 
-def test_an_event_two_minutes_ahead_is_taken(remote: Remote, memory: Memory) -> None:
+def test_event_two_minutes_ahead_is_accepted(remote: Remote, memory: Memory) -> None:
     ahead = memory.clock.advance(seconds=120)
     memory.clock.advance(seconds=-120)
 
     assert 2 == remote.submit(remote.agent(ANN, at=ahead)).entry
 
 
-def test_a_policy_from_another_machine_confirms_a_jump_of_the_clock_only_if_it_changes_nothing(remote: Remote) -> None:
+def test_remote_policy_confirms_a_clock_jump_only_if_unchanged(remote: Remote) -> None:
     remote.memory.clock.advance(days=limits.CLOCK_JUMP_DAYS, microseconds=1)
 
     remote.refused(remote.by_admin("policy", policy=policy.LINEAR), ClockAhead, "more than 30 days after")
@@ -277,7 +277,7 @@ def test_a_policy_from_another_machine_confirms_a_jump_of_the_clock_only_if_it_c
     assert "linear" == remote.memory.call(SetPolicy()).policy["rule"]
 
 
-def test_a_key_gives_another_no_more_projects_than_it_has(remote: Remote) -> None:
+def test_key_cannot_delegate_more_projects_than_it_has(remote: Remote) -> None:
     remote.submit(remote.agent(ANN, projects=["mail"]))
 
     remote.refused(remote.key(ANN, EVE), Forbidden, "let the admin key sign")
@@ -298,11 +298,11 @@ def test_signatures_by_others_or_for_another_kind_are_refused(remote: Remote) ->
 
 
 @pytest.mark.parametrize("kind", ["genesis", "restored", "vote", ""])
-def test_kinds_that_have_another_way_in_are_refused(remote: Remote, kind: Any) -> None:
+def test_event_kinds_with_their_own_operation_are_refused(remote: Remote, kind: Any) -> None:
     remote.refused(SubmitEvent(kind=kind, event={}, sigs=["0" * 128]), Invalid, "kind")
 
 
-def test_a_reason_goes_with_a_resolution_and_its_salt(remote: Remote) -> None:
+def test_reason_requires_a_resolution_and_a_salt(remote: Remote) -> None:
     fact = remote.memory.store("Invoices leave on the 3rd")
     agent, signed = remote.agent(ANN), remote.resolve(fact.id)
 
@@ -327,7 +327,7 @@ def test_a_reason_goes_with_a_resolution_and_its_salt(remote: Remote) -> None:
     ],
     ids=ascii,
 )
-def test_a_reason_is_readable_text_of_a_bounded_size_whoever_signs(
+def test_reason_must_be_printable_and_within_the_size_limit(
     remote: Remote, reason: str, kind: type[CortexError]
 ) -> None:
     fact = remote.memory.store("Invoices leave on the 3rd")
@@ -380,7 +380,7 @@ def test_junk_is_refused_and_nothing_is_stored(remote: Remote, data: st.DataObje
     assert before == remote.size()
 
 
-def test_the_example_of_the_document_gives_the_bytes_that_are_signed_here() -> None:
+def test_documented_example_gives_the_signed_bytes() -> None:
     text = (Path(__file__).parents[2] / "docs" / "reference" / "stored-formats.md").read_text()
     example = text.partition("```python\n")[2].partition("```")[0]
     printed = text.rpartition("```text\n{")[2].partition("```")[0]

@@ -39,7 +39,7 @@ def settle(log: VoteLog, **later: float) -> None:
         log.vote("clock", 999, 1)
 
 
-def test_what_each_level_weighs_at_first() -> None:
+def test_initial_weight_of_each_level() -> None:
     weights = [
         vote_weights.weight_e6(WEIGHTED, level, 0, 0) for level in ("untrusted", "standard", "trusted", "revoked")
     ]
@@ -107,7 +107,7 @@ def test_a_verdict_is_settled_after_a_day_and_not_before(log: VoteLog) -> None:
     assert (1, None) == row(log, "settled, due")
 
 
-def test_each_voter_is_measured_by_the_others_alone(log: VoteLog) -> None:
+def test_each_voter_is_scored_against_the_other_voters(log: VoteLog) -> None:
     # Three standard agents: the others of each come to 2 * 1.098612 = 2.197224, which is not beyond the bound.
     names = log.agents(3)
     for name in names:
@@ -118,7 +118,7 @@ def test_each_voter_is_measured_by_the_others_alone(log: VoteLog) -> None:
     assert [(0, 0)] * 3 == [evidence(log, name) for name in names]
 
 
-def test_who_disagrees_loses_and_the_author_earns_nothing(log: VoteLog) -> None:
+def test_dissenter_loses_and_the_author_earns_nothing(log: VoteLog) -> None:
     names = log.agents(6)
     for name in names[:5]:
         log.vote(name, 1, author="a4")
@@ -143,7 +143,7 @@ def test_withdrawn_and_later_votes_earn_nothing(log: VoteLog) -> None:
     assert [(0, 0), (0, 0)] == [evidence(log, name) for name in names[5:]]
 
 
-def test_what_was_not_kept_for_the_period_is_not_settled(log: VoteLog) -> None:
+def test_verdict_that_does_not_last_the_period_is_not_settled(log: VoteLog) -> None:
     names = log.agents(5)
     for name in names:
         log.vote(name, 1)
@@ -161,7 +161,7 @@ def test_what_was_not_kept_for_the_period_is_not_settled(log: VoteLog) -> None:
     assert [0, 1] == [before, row(log, "settled")]
 
 
-def test_a_fact_that_settles_the_other_way_takes_back_what_is_left(log: VoteLog) -> None:
+def test_reversed_settlement_revokes_remaining_evidence(log: VoteLog) -> None:
     names = log.agents(12)
     for name in names[:4]:
         log.vote(name, 1)
@@ -185,7 +185,7 @@ def test_untrusted_agents_together_weigh_a_quarter_of_the_vouched(log: VoteLog) 
     assert [-333_333, 333_333] == [tally.capped(part, sums, WEIGHTED) for part in (-1_000_001, 1_000_001)]
 
 
-def test_a_person_resolves_at_once_and_counts_three(log: VoteLog) -> None:
+def test_manual_resolution_is_immediate_and_counts_triple(log: VoteLog) -> None:
     names = log.agents(2)
     log.vote(names[0], 1)
     log.vote(names[1], 1, -1)
@@ -204,7 +204,7 @@ def test_a_person_resolves_at_once_and_counts_three(log: VoteLog) -> None:
     assert [(0, 0), (0, 0)] == opened
 
 
-def test_a_resolution_takes_the_place_of_what_was_settled(log: VoteLog) -> None:
+def test_resolution_overrides_a_settlement(log: VoteLog) -> None:
     names = log.agents(4)
     for name in names:
         log.vote(name, 1)
@@ -225,9 +225,7 @@ def test_a_resolution_takes_the_place_of_what_was_settled(log: VoteLog) -> None:
         ("standard", "trusted", STANDARD, 1),
     ],
 )
-def test_votes_of_an_agent_whose_trust_is_lowered_count_with_less(
-    log: VoteLog, before: str, after: str, weight: int, vouched: int
-) -> None:
+def test_votes_of_a_demoted_agent_weigh_less(log: VoteLog, before: str, after: str, weight: int, vouched: int) -> None:
     log.agent("ann", before)
     log.vote("ann", 1)
 
@@ -271,7 +269,7 @@ def test_the_linear_rule_counts_tenths_and_settles_nothing(log: VoteLog) -> None
     assert 1.6 == tally.consensus_score(row(log, "sigma_e6"), row(log, "tenths"))
 
 
-def test_another_policy_judges_every_fact_anew(log: VoteLog) -> None:
+def test_policy_change_recomputes_every_verdict(log: VoteLog) -> None:
     for name in log.agents(3):
         log.vote(name, 1)
 
@@ -283,7 +281,7 @@ def test_another_policy_judges_every_fact_anew(log: VoteLog) -> None:
     assert ("verified", None, True) == (*row(log, "verdict, tenths"), row(log, "due") is not None)
 
 
-def test_the_same_policy_again_leaves_what_is_due_as_it_was(log: VoteLog) -> None:
+def test_unchanged_policy_keeps_due_times(log: VoteLog) -> None:
     for name in log.agents(4):
         log.vote(name, 1)
     due = row(log, "due")
@@ -303,7 +301,7 @@ def test_ledger_time_never_runs_back(log: VoteLog) -> None:
 
 
 @pytest.mark.parametrize("kind", ["vote", "agent", "trust"])
-def test_only_the_admins_word_lets_a_month_go_by(log: VoteLog, kind: str) -> None:
+def test_month_long_clock_jump_needs_admin_confirmation(log: VoteLog, kind: str) -> None:
     log.agent("ann")
     log.wait(days=31)
 
@@ -318,7 +316,7 @@ def test_only_the_admins_word_lets_a_month_go_by(log: VoteLog, kind: str) -> Non
     assert log.vote("ann", 1).weight_e6 == STANDARD
 
 
-def test_a_key_is_valid_by_its_place_in_the_log(log: VoteLog) -> None:
+def test_key_validity_depends_on_log_position(log: VoteLog) -> None:
     log.agent("ann")
     early = log.ballot("ann", 1)
     late = log.ballot("ann", 2)

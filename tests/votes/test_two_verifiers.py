@@ -1,4 +1,4 @@
-"""Cortex and the offline verifier come to the same from the same leaves, though each computes it by its own code."""
+"""Cortex and the independently written offline verifier compute the same results from the same leaves."""
 
 import json
 import random
@@ -62,7 +62,7 @@ def test_both_compute_the_same_verdicts_and_evidence(tmp_path: Path, seed: int) 
     _same_in_both(_random_log(tmp_path / "log", seed), tmp_path)
 
 
-def test_both_settle_at_the_end_of_time_what_would_fall_due_after_it(tmp_path: Path) -> None:
+def test_both_clamp_due_times_to_the_maximum_time(tmp_path: Path) -> None:
     log = VoteLog(tmp_path / "log")
     names = log.agents(5)
     log.at = "9999-12-31T12:00:00.000000Z"

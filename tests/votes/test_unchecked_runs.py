@@ -1,4 +1,4 @@
-"""What could not be read of what others keep is said where people look: in the alarm, the status and by the doctor."""
+"""Unreadable receipts and damaged run records are reported in alerts, status and doctor."""
 
 from pathlib import Path
 
@@ -52,7 +52,7 @@ def check(memory: Memory, name: str) -> Check:
 # What could not be read.
 
 
-def test_receipts_that_cannot_be_read_stay_with_the_run_and_are_shown(voted: Memory) -> None:
+def test_unreadable_receipts_are_recorded_with_the_run_and_shown(voted: Memory) -> None:
     spoil_receipts(voted)
 
     report = voted.call(VerifyVotes())
@@ -66,7 +66,7 @@ def test_receipts_that_cannot_be_read_stay_with_the_run_and_are_shown(voted: Mem
     assert ", valid" not in line
 
 
-def test_the_watch_warns_of_them_and_tries_again_after_a_pause(
+def test_watch_warns_of_unreadable_receipts_and_retries(
     voted: Memory, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     spoil_receipts(voted)
@@ -82,7 +82,7 @@ def test_the_watch_warns_of_them_and_tries_again_after_a_pause(
     assert last(voted).incremental
 
 
-def test_where_only_whole_runs_are_made_it_is_a_whole_one_that_is_tried_again(opening: Opening) -> None:
+def test_retry_is_a_full_run_if_incremental_runs_are_off(opening: Opening) -> None:
     memory = cast(opening(verify_every_seconds=0, embedder_kind="none"))
     spoil_receipts(memory)
     look(memory)
@@ -93,7 +93,7 @@ def test_where_only_whole_runs_are_made_it_is_a_whole_one_that_is_tried_again(op
     assert [0, 0] == tries
 
 
-def test_once_they_can_be_read_again_the_next_try_says_so_and_no_more_is_due(voted: Memory) -> None:
+def test_retries_stop_once_receipts_are_readable(voted: Memory) -> None:
     place = next((voted.home / "agents").rglob("*.receipts"))
     content = place.read_bytes()
     spoil_receipts(voted)
@@ -124,7 +124,7 @@ def test_once_they_can_be_read_again_the_next_try_says_so_and_no_more_is_due(vot
         ('findings = \'[{"code":"GAP","origin":null,"entry":null,"what":"x"}]\'', "ok"),
     ],
 )
-def test_a_record_that_was_edited_is_called_damaged(voted: Memory, change: str, told: str) -> None:
+def test_edited_run_record_is_reported_as_damaged(voted: Memory, change: str, told: str) -> None:
     voted.call(VerifyVotes())
     edit(voted, f"UPDATE vote_integrity_checks SET {change}")
 
@@ -138,7 +138,7 @@ def test_a_record_that_was_edited_is_called_damaged(voted: Memory, change: str, 
     assert not check(voted, "votes verified").ok
 
 
-def test_findings_that_are_nested_beyond_reading_are_called_damaged(voted: Memory) -> None:
+def test_too_deeply_nested_findings_are_reported_as_damaged(voted: Memory) -> None:
     voted.call(VerifyVotes())
     with voted.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET findings = ?", ("[" * 50_000 + "]" * 50_000,))
@@ -146,7 +146,7 @@ def test_findings_that_are_nested_beyond_reading_are_called_damaged(voted: Memor
     assert last(voted).damaged is not None
 
 
-def test_a_run_of_no_log_is_called_damaged_and_the_log_never_verified(voted: Memory) -> None:
+def test_run_of_an_unknown_log_is_damaged_and_does_not_count(voted: Memory) -> None:
     voted.call(VerifyVotes())
     edit(voted, f"UPDATE vote_integrity_checks SET log = {NO_TEXT}")
 
@@ -156,7 +156,7 @@ def test_a_run_of_no_log_is_called_damaged_and_the_log_never_verified(voted: Mem
     assert any("damaged" in line for line in lines if "runs" in line)
 
 
-def test_a_table_of_runs_that_is_gone_breaks_no_status(voted: Memory) -> None:
+def test_missing_runs_table_does_not_break_status(voted: Memory) -> None:
     edit(voted, "DROP TABLE vote_integrity_checks")
 
     assert {True} == {run.damaged is not None for run in voted.call(ReadStatus()).verified}
@@ -165,7 +165,7 @@ def test_a_table_of_runs_that_is_gone_breaks_no_status(voted: Memory) -> None:
 # The doctor.
 
 
-def test_a_log_whose_last_time_is_none_breaks_neither_status_nor_doctor(voted: Memory) -> None:
+def test_invalid_last_time_breaks_neither_status_nor_doctor(voted: Memory) -> None:
     edit(voted, "UPDATE vote_log SET ts = 'x'", "UPDATE ledger_log SET ts = 'x'")
 
     found = voted.call(ReadStatus()).votes_log
@@ -175,7 +175,7 @@ def test_a_log_whose_last_time_is_none_breaks_neither_status_nor_doctor(voted: M
     assert (False, False) == (check(voted, "votes").ok, check(voted, "clock").ok)
 
 
-def test_the_doctor_says_that_nothing_was_verified_yet_with_the_command(voted: Memory) -> None:
+def test_doctor_suggests_verify_if_nothing_was_verified(voted: Memory) -> None:
     votes, ledger = check(voted, "votes verified"), check(voted, "ledger verified")
 
     assert (True, True) == (votes.ok, "never" in votes.found)
@@ -183,7 +183,7 @@ def test_the_doctor_says_that_nothing_was_verified_yet_with_the_command(voted: M
     assert "`cortex ledger verify`" in ledger.found
 
 
-def test_the_doctor_names_the_run_that_found_something(voted: Memory) -> None:
+def test_doctor_reports_a_run_with_findings(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
     voted.call(VerifyVotes())
 
@@ -194,7 +194,7 @@ def test_the_doctor_names_the_run_that_found_something(voted: Memory) -> None:
     assert check(voted, "ledger verified").ok
 
 
-def test_the_doctor_names_what_could_not_be_read(voted: Memory) -> None:
+def test_doctor_reports_unreadable_receipts(voted: Memory) -> None:
     spoil_receipts(voted)
     voted.call(VerifyVotes())
 
@@ -203,7 +203,7 @@ def test_the_doctor_names_what_could_not_be_read(voted: Memory) -> None:
     assert (False, True) == (votes.ok, "ann.receipts" in votes.found)
 
 
-def test_a_good_run_is_in_order(voted: Memory) -> None:
+def test_doctor_accepts_a_clean_run(voted: Memory) -> None:
     voted.call(VerifyVotes())
 
     votes = check(voted, "votes verified")
@@ -211,7 +211,7 @@ def test_a_good_run_is_in_order(voted: Memory) -> None:
     assert (True, True) == (votes.ok, START in votes.found)
 
 
-def test_what_cannot_be_put_into_text_is_told_all_the_same(voted: Memory) -> None:
+def test_unencodable_text_is_still_recorded(voted: Memory) -> None:
     folder: Path = next((voted.home / "agents").rglob("*.receipts")).parent
     try:
         (folder / "odd\udcff.receipts").write_bytes(b"junk\n")

@@ -1,4 +1,4 @@
-"""A verification that builds on the one before finds what one from the beginning finds; the earlier design's forms."""
+"""Verification that reuses an earlier run finds the same as a full one. Also covers the earlier design's formats."""
 
 import hashlib
 
@@ -53,7 +53,7 @@ def test_only_new_signatures_are_checked_and_every_entry_is_read(log):
         "DELETE FROM vote_ledger WHERE id > 5",
     ],
 )
-def test_changes_of_what_was_verified_before_are_found(log, change):
+def test_changes_to_verified_entries_are_found(log, change):
     log.edit(change)
 
     assert [] != log.verified(reuse=True).findings == log.verified().findings
@@ -95,7 +95,7 @@ def test_a_timestamp_reaches_the_batches_that_its_checkpoint_covers(log):
         ({"json": {"format": "csv"}}, "votes.csv"),
     ],
 )
-def test_an_export_without_a_path_is_the_answer(voted, options, name):
+def test_export_without_a_path_is_returned_in_the_response(voted, options, name):
     answer = Web(voted).ask("POST", "/v1/vote-ledger/export", **options)
 
     noted = voted.sql().execute("SELECT filename, file_hash, exported_by FROM vote_audit_exports").get

@@ -1,4 +1,4 @@
-"""What the doctor says of the votes log and of the admin key."""
+"""Doctor checks of the votes log and the admin key."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,14 +23,14 @@ def check(memory: Memory, name: str) -> Check:
     return next(one for one in memory.call(Diagnose()).checks if one.name == name)
 
 
-def test_a_sound_votes_log_is_told(memory: Memory) -> None:
+def test_healthy_votes_log_passes(memory: Memory) -> None:
     votes, admin = check(memory, "votes"), check(memory, "admin key")
 
     assert (True, "3 entries, 1 vote") == (votes.ok, votes.found)
     assert (True, True) == (admin.ok, "without a passphrase" in admin.found)
 
 
-def test_a_month_without_votes_asks_for_the_admins_word(memory: Memory) -> None:
+def test_month_without_votes_suggests_confirm_clock(memory: Memory) -> None:
     memory.clock.advance(days=31)
 
     found = check(memory, "votes")
@@ -38,7 +38,7 @@ def test_a_month_without_votes_asks_for_the_admins_word(memory: Memory) -> None:
     assert (False, True) == (found.ok, "confirm-clock" in found.hint)
 
 
-def test_another_signing_key_is_told_with_what_mends_it(memory: Memory) -> None:
+def test_different_signing_key_is_reported_with_a_fix(memory: Memory) -> None:
     memory.close()
     memory.app.context.node_key.path.unlink()
     again = memory.reopen()
@@ -50,7 +50,7 @@ def test_another_signing_key_is_told_with_what_mends_it(memory: Memory) -> None:
     again.close()
 
 
-def test_an_admin_key_that_was_rotated_elsewhere_is_told(memory: Memory) -> None:
+def test_outdated_admin_key_is_reported(memory: Memory) -> None:
     file = next((memory.home / "admin").glob("*.key"))
     old = file.read_bytes()
     memory.call(RotateAdmin())

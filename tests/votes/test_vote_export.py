@@ -1,4 +1,4 @@
-"""Exports of the votes log: what they hold, that outsiders can check them, and that they are written down."""
+"""Exports of the votes log: their content, offline verification, and the export history."""
 
 import csv
 import hashlib
@@ -50,7 +50,7 @@ def test_an_export_is_found_valid_by_the_offline_verifier(voted: Memory, tmp_pat
     assert ("valid", 6, origin) == (report.status, report.entries, report.origin)
 
 
-def test_an_export_that_was_changed_is_found_out(voted: Memory, tmp_path: Path) -> None:
+def test_tampered_export_is_detected(voted: Memory, tmp_path: Path) -> None:
     exported(voted, tmp_path / "votes.json")
     text = (tmp_path / "votes.json").read_text()
     (tmp_path / "votes.json").write_text(text.replace('\\"vote\\":-1', '\\"vote\\":1'))
@@ -79,7 +79,7 @@ def test_a_table_has_a_row_for_each_entry_and_no_formulas(voted: Memory, tmp_pat
     assert not any(value.startswith(("=", "+", "@")) for row in rows for value in row.values())
 
 
-def test_each_export_is_written_down_with_the_hash_of_what_was_written(voted: Memory, tmp_path: Path) -> None:
+def test_each_export_is_recorded_with_its_hash(voted: Memory, tmp_path: Path) -> None:
     made = [exported(voted, tmp_path / name) for name in ("votes.zip", "folder")]
 
     listed = voted.call(ListVoteExports())
@@ -92,7 +92,7 @@ def test_each_export_is_written_down_with_the_hash_of_what_was_written(voted: Me
     assert 1 == voted.call(ListVoteExports(limit=1)).more
 
 
-def test_an_export_does_not_replace_a_file_and_is_not_written_down_then(voted: Memory, tmp_path: Path) -> None:
+def test_export_to_an_existing_file_is_refused_and_not_recorded(voted: Memory, tmp_path: Path) -> None:
     (tmp_path / "votes.zip").write_text("mine")
 
     with pytest.raises(Conflict):
@@ -102,7 +102,7 @@ def test_an_export_does_not_replace_a_file_and_is_not_written_down_then(voted: M
     assert [] == voted.call(ListVoteExports()).exports
 
 
-def test_an_export_that_ended_in_the_middle_is_listed_as_not_finished(voted: Memory, tmp_path: Path) -> None:
+def test_interrupted_export_is_listed_as_unfinished(voted: Memory, tmp_path: Path) -> None:
     exported(voted, tmp_path / "votes.zip")
     with voted.sql() as connection:
         connection.execute(
@@ -126,7 +126,7 @@ def test_an_export_that_could_not_be_written_is_not_listed(voted: Memory, tmp_pa
     assert [] == voted.call(ListVoteExports()).exports
 
 
-def test_an_export_in_no_known_format_is_refused(voted: Memory, tmp_path: Path) -> None:
+def test_unknown_export_format_is_refused(voted: Memory, tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="is no format"):
         exported(voted, tmp_path / "votes.odt")
 
@@ -170,9 +170,7 @@ def test_a_proof_of_a_vote_is_found_valid_by_the_offline_verifier(voted: Memory,
     assert ["valid", "valid"] == [report.status for report in reports]
 
 
-def test_the_proofs_of_a_fact_and_of_a_vote_on_it_are_joined_by_what_both_disclose(
-    voted: Memory, tmp_path: Path
-) -> None:
+def test_fact_proof_and_vote_proof_share_disclosed_fields(voted: Memory, tmp_path: Path) -> None:
     trust = tmp_path / "trust"
     trust.write_text("\n".join(voted.call(InitNode()).trust))
     vote = voted.call(ProveVote(vote="2", output=str(tmp_path / "vote.json")))

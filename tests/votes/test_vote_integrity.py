@@ -1,4 +1,4 @@
-"""What is found in a votes log whose rows, tree, batches, checkpoints or state were changed."""
+"""Findings for a votes log whose rows, tree, batches, checkpoints or state were changed."""
 
 from pathlib import Path
 from typing import Any
@@ -65,7 +65,7 @@ def plainly(log: VoteLog, **options: Any) -> set[str]:
 
 
 @pytest.mark.parametrize("votes", [0, 1, 2, 254, 255, 256, 257, 999, 1_000, 1_001, 2_100])
-def test_an_untouched_log_of_any_size_raises_nothing(tmp_path: Path, votes: int) -> None:
+def test_untouched_log_of_any_size_has_no_findings(tmp_path: Path, votes: int) -> None:
     log = VoteLog(tmp_path)
     log.agent("a0")
     log.put_all(log.ballot("a0", number) for number in range(votes))
@@ -78,7 +78,7 @@ def test_an_untouched_log_of_any_size_raises_nothing(tmp_path: Path, votes: int)
     assert 0 == report.exit_code
 
 
-def test_a_log_with_events_of_every_kind_raises_nothing(log: VoteLog) -> None:
+def test_log_with_every_event_kind_has_no_findings(log: VoteLog) -> None:
     report = log.verified()
 
     assert [] == report.findings
@@ -132,7 +132,7 @@ def other(log: VoteLog, table: str, column: str, row: tuple[Any, ...]) -> Any:
         ("event_id = 'x'", "LEAF_HASH"),
     ],
 )
-def test_a_change_has_its_code(log: VoteLog, change: str, expected: str) -> None:
+def test_each_change_gives_its_finding_code(log: VoteLog, change: str, expected: str) -> None:
     log.edit(f"UPDATE vote_ledger SET {change} WHERE id = 40")
 
     found = plainly(log)
@@ -142,7 +142,7 @@ def test_a_change_has_its_code(log: VoteLog, change: str, expected: str) -> None
                      "BATCH_ROOT", "WEIGHT_MIRROR", "TIME_ORDER"}  # fmt: skip
 
 
-def test_a_wrong_mirror_is_found_alone_at_its_entry(log: VoteLog) -> None:
+def test_wrong_weight_mirror_is_one_finding_at_its_entry(log: VoteLog) -> None:
     log.edit("UPDATE vote_ledger SET vote_weight = 7.5 WHERE id = 40")
 
     report = log.verified()
@@ -166,13 +166,13 @@ def test_an_id_below_the_first_is_a_gap(log: VoteLog) -> None:
     assert {"GAP"} < plainly(log)
 
 
-def test_a_removed_tail_is_missed_by_the_checkpoints(log: VoteLog) -> None:
+def test_checkpoints_reveal_a_removed_tail(log: VoteLog) -> None:
     log.edit("DELETE FROM vote_ledger WHERE id > 500")
 
     assert {"TRUNCATED", "TREE_STATE"} <= plainly(log)
 
 
-def test_an_event_moved_from_the_columns_of_a_vote_into_json_is_found_though_its_hash_stays(log: VoteLog) -> None:
+def test_vote_moved_from_columns_to_json_is_found_despite_its_hash(log: VoteLog) -> None:
     row: Any = log.tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger WHERE id = 40").fetchone()
     nothing = "fact_id, agent_id, vote, vote_weight, key, author, fact_digest, reason_digest, at".replace(
         ",", " = NULL,"
@@ -211,7 +211,7 @@ def test_an_event_moved_from_the_columns_of_a_vote_into_json_is_found_though_its
         ("UPDATE vote_log SET origin = 'cortex/votes/x/y'", None),
     ],
 )
-def test_what_is_derived_has_its_code(log: VoteLog, sql: str, expected: set[str] | None) -> None:
+def test_changed_derived_data_gives_its_finding_code(log: VoteLog, sql: str, expected: set[str] | None) -> None:
     log.edit(sql)
 
     found = plainly(log)
@@ -228,7 +228,7 @@ def test_a_log_without_its_state_row_is_found(log: VoteLog) -> None:
     assert None is report.origin
 
 
-def test_no_log_at_all_is_nothing_to_check(tmp_path: Path) -> None:
+def test_missing_log_is_reported_as_not_checked(tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     for table in TABLES:
         log.edit(f"DELETE FROM {table}")
@@ -247,7 +247,7 @@ def test_checkpoints_count_by_the_key_in_force_at_their_size(log: VoteLog) -> No
     assert {"CHECKPOINT_SIG"} == plainly(log)
 
 
-def test_a_log_sealed_anew_after_a_change_is_another_history_to_who_remembers(built: VoteLog, tmp_path: Path) -> None:
+def test_resealed_log_is_rewritten_history_given_saved_state(built: VoteLog, tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     log.agents(2)
     log.put_all(log.ballot("a0", number) for number in range(10))
@@ -265,7 +265,7 @@ def test_a_log_sealed_anew_after_a_change_is_another_history_to_who_remembers(bu
     assert log.verified().ok
 
 
-def test_a_log_shorter_than_remembered_or_gone_or_another_is_a_rollback(built: VoteLog, tmp_path: Path) -> None:
+def test_shorter_missing_or_replaced_log_is_a_rollback(built: VoteLog, tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     log.agents(2)
     log.seal()
@@ -286,7 +286,7 @@ def test_a_log_shorter_than_remembered_or_gone_or_another_is_a_rollback(built: V
     assert {"ROLLBACK"} == codes(log.verified())
 
 
-def test_an_incremental_run_reads_what_is_new_and_agrees_with_a_full_one(log: VoteLog) -> None:
+def test_incremental_run_reads_new_entries_and_agrees_with_a_full_run(log: VoteLog) -> None:
     first = log.verified(signatures=False, policy=False)
     log.put_all(log.ballot("t0", number % 50) for number in range(1_000))
     log.seal()
@@ -301,7 +301,7 @@ def test_an_incremental_run_reads_what_is_new_and_agrees_with_a_full_one(log: Vo
     )  # fmt: skip
 
 
-def test_an_incremental_run_takes_what_was_verified_as_it_was_and_finds_changes_of_the_new(log: VoteLog) -> None:
+def test_incremental_run_checks_only_new_entries(log: VoteLog) -> None:
     assert set() == plainly(log)
     log.vote("t0", 1)
     log.edit("UPDATE vote_ledger SET vote = -vote WHERE id = 40")
@@ -312,7 +312,7 @@ def test_an_incremental_run_takes_what_was_verified_as_it_was_and_finds_changes_
     assert {"LEAF_HASH", "TREE_STATE"} == plainly(log, incremental=True)
 
 
-def test_memory_files_without_votes_still_load_and_each_log_keeps_its_part(log: VoteLog) -> None:
+def test_saved_state_is_per_log_and_loads_without_votes(log: VoteLog) -> None:
     assert log.verified().ok
     kept = verified_state.load(log.home, log.path).votes
 
@@ -333,7 +333,7 @@ def test_memory_files_without_votes_still_load_and_each_log_keeps_its_part(log: 
     ts=st.text(st.characters(exclude_categories=["Cs"])),
     v=st.integers(0, 3),
 )
-def test_the_bytes_that_a_pass_puts_together_are_those_of_a_leaf(
+def test_verification_encodes_rows_as_their_leaves(
     author: str, reason: bytes | None, weight: int, signature: bytes, ts: str, v: int
 ) -> None:
     row = (
@@ -346,7 +346,7 @@ def test_the_bytes_that_a_pass_puts_together_are_those_of_a_leaf(
     assert [merkle.leaf_hash(logs.encode_row(row, "origin\n"))] == hashes
 
 
-def test_a_pass_streams_and_says_how_far_it_is(log: VoteLog) -> None:
+def test_verification_streams_and_reports_progress(log: VoteLog) -> None:
     seen: list[tuple[int, int]] = []
     state = logs.require_log(log.tx)
 

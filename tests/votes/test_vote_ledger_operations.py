@@ -1,4 +1,4 @@
-"""What the operations on the votes log as a whole promise: begin, sign, witness, go on after a backup, show to others."""
+"""Operations on the whole votes log: init, checkpoints, witnesses, verification, restore and proofs."""
 
 import json
 import os
@@ -54,7 +54,7 @@ def held(memory: Memory, name: str = "ann") -> dict[str, receipt_file.AgentRecei
 # Beginning and signing.
 
 
-def test_beginning_the_log_makes_its_admin_key_and_signs_its_state(memory: Memory) -> None:
+def test_init_creates_the_admin_key_and_a_checkpoint(memory: Memory) -> None:
     head = memory.call(InitVoteLog())
 
     assert (1, False) == (head.size, head.restored)
@@ -62,7 +62,7 @@ def test_beginning_the_log_makes_its_admin_key_and_signs_its_state(memory: Memor
     assert head.size == checkpoint.verify(head.note, [head.vkey], origin=head.origin).size
 
 
-def test_beginning_again_changes_nothing(memory: Memory) -> None:
+def test_init_is_idempotent(memory: Memory) -> None:
     first = memory.call(InitVoteLog())
 
     again = memory.call(InitVoteLog())
@@ -76,7 +76,7 @@ def test_a_checkpoint_needs_a_log(memory: Memory) -> None:
         memory.call(MakeVoteCheckpoint())
 
 
-def test_a_checkpoint_without_new_entries_is_the_one_before(memory: Memory) -> None:
+def test_unchanged_log_reuses_its_checkpoint(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
 
@@ -86,7 +86,7 @@ def test_a_checkpoint_without_new_entries_is_the_one_before(memory: Memory) -> N
     assert 3 == first.size
 
 
-def test_a_log_that_lost_entries_is_signed_no_more(memory: Memory, tmp_path: Path) -> None:
+def test_truncated_log_is_not_signed(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     early = tmp_path / "early.db"
     memory.call(CastVote(id=fact.id, vote=1))
@@ -106,7 +106,7 @@ def test_a_log_that_lost_entries_is_signed_no_more(memory: Memory, tmp_path: Pat
     assert 5 == memory.call(ExportVotes(path=str(tmp_path / "bundle"))).entries
 
 
-def test_a_log_that_grew_again_after_it_lost_entries_is_signed_no_more(memory: Memory, tmp_path: Path) -> None:
+def test_truncated_and_regrown_log_is_not_signed(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     early = tmp_path / "early.db"
     memory.call(CastVote(id=fact.id, vote=1))
@@ -126,7 +126,7 @@ def test_a_log_that_grew_again_after_it_lost_entries_is_signed_no_more(memory: M
             memory.call(MakeVoteCheckpoint())
 
 
-def test_what_no_votes_log_is_called_is_told_before_anything_is_signed(memory: Memory) -> None:
+def test_invalid_origin_is_reported_before_signing(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
     with memory.sql() as connection:
@@ -139,9 +139,7 @@ def test_what_no_votes_log_is_called_is_told_before_anything_is_signed(memory: M
         assert {"ORIGIN"} <= {finding.code for finding in other.call(VerifyVotes()).findings}
 
 
-def test_a_process_that_stays_begins_the_log_again_after_a_backup_from_before_it_came_back(
-    memory: Memory, tmp_path: Path
-) -> None:
+def test_running_process_recreates_the_log_after_restoring_an_older_backup(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     memory.call(Backup(target=str(tmp_path / "early.bak")))
     first = memory.call(CastVote(id=fact.id, vote=1))
@@ -153,7 +151,7 @@ def test_a_process_that_stays_begins_the_log_again_after_a_backup_from_before_it
     assert memory.call(VerifyVotes()).size == again.entry + 1
 
 
-def test_a_node_with_another_key_goes_on_only_by_the_admin_key(memory: Memory, tmp_path: Path) -> None:
+def test_admin_key_authorizes_a_new_node_key(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     before = memory.call(InitVoteLog())
     memory.close()
@@ -171,7 +169,7 @@ def test_a_node_with_another_key_goes_on_only_by_the_admin_key(memory: Memory, t
         assert 4 == other.call(MakeVoteCheckpoint()).size
 
 
-def test_without_the_admin_key_a_log_does_not_go_on_with_another_node_key(memory: Memory, tmp_path: Path) -> None:
+def test_new_node_key_is_refused_without_the_admin_key(memory: Memory, tmp_path: Path) -> None:
     head = memory.call(InitVoteLog())
     memory.close()
     (tmp_path / "memory.db.key").unlink()
@@ -195,7 +193,7 @@ def test_a_file_witness_keeps_each_checkpoint(opening: Opening, tmp_path: Path) 
     assert 0 == head.exit_code
 
 
-def test_a_witness_that_has_seen_more_is_told_as_rollback(opening: Opening, tmp_path: Path) -> None:
+def test_witness_with_a_larger_log_is_a_rollback(opening: Opening, tmp_path: Path) -> None:
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     memory.call(InitVoteLog())
@@ -211,7 +209,7 @@ def test_a_witness_that_has_seen_more_is_told_as_rollback(opening: Opening, tmp_
     assert 1 == head.exit_code
 
 
-def test_a_witness_that_cannot_be_had_is_said_and_the_checkpoint_is_made(opening: Opening) -> None:
+def test_unavailable_witness_is_reported_and_the_checkpoint_is_created(opening: Opening) -> None:
     key = cosignature.WitnessSigner("w", b"\1" * 32)
     memory = opening(witnesses=f"http://127.0.0.1:9/ {key.vkey}")
     memory.call(InitVoteLog())
@@ -222,7 +220,7 @@ def test_a_witness_that_cannot_be_had_is_said_and_the_checkpoint_is_made(opening
     assert (1, 3) == (head.size, head.exit_code)
 
 
-def test_asking_for_witnesses_where_none_are_configured_is_refused(memory: Memory) -> None:
+def test_witnessing_without_configured_witnesses_is_refused(memory: Memory) -> None:
     memory.call(InitVoteLog())
 
     with pytest.raises(Invalid, match="no witnesses are configured"):
@@ -243,7 +241,7 @@ def codes(report: VotesReport) -> set[str]:
     return {finding.code for finding in report.findings}
 
 
-def test_a_sound_log_verifies_whole_and_then_what_is_new(memory: Memory) -> None:
+def test_clean_log_verifies_fully_then_incrementally(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
     whole = memory.call(VerifyVotes())
@@ -262,7 +260,7 @@ def test_without_a_log_nothing_is_checked(memory: Memory) -> None:
     assert (True, 3) == (report.ok, report.exit_code)
 
 
-def test_what_is_left_out_is_said(memory: Memory) -> None:
+def test_report_reflects_skipped_passes(memory: Memory) -> None:
     memory.call(InitVoteLog())
 
     report = memory.call(VerifyVotes(signatures=False, policy=False, text=False))
@@ -270,7 +268,7 @@ def test_what_is_left_out_is_said(memory: Memory) -> None:
     assert ["schema", "structure", "integrity", "checkpoints"] == report.passes
 
 
-def test_each_run_is_written_down(memory: Memory) -> None:
+def test_each_run_is_recorded(memory: Memory) -> None:
     memory.store("one")
     memory.call(InitVoteLog())
     memory.call(VerifyVotes())
@@ -283,7 +281,7 @@ def test_each_run_is_written_down(memory: Memory) -> None:
     assert [("votes", 1, 0, 1), ("votes", 1, 1, 1), ("transactions", 1, 0, 2)] == rows
 
 
-def test_a_run_that_cannot_be_written_down_is_told_all_the_same(memory: Memory) -> None:
+def test_unrecordable_run_is_still_reported(memory: Memory) -> None:
     memory.call(InitVoteLog())
     with memory.sql() as connection:
         connection.execute("DROP TABLE vote_integrity_checks")
@@ -294,7 +292,7 @@ def test_a_run_that_cannot_be_written_down_is_told_all_the_same(memory: Memory) 
     assert "not written down" in (report.not_remembered or "")
 
 
-def test_what_somebody_wrote_among_the_runs_breaks_no_status(memory: Memory) -> None:
+def test_junk_in_the_runs_table_does_not_break_status(memory: Memory) -> None:
     memory.call(InitVoteLog())
     memory.call(VerifyVotes())
     with memory.sql() as connection:
@@ -303,7 +301,7 @@ def test_what_somebody_wrote_among_the_runs_breaks_no_status(memory: Memory) -> 
     assert [("votes", "junk", [])] == [(run.log, run.at, run.codes) for run in memory.call(ReadStatus()).verified]
 
 
-def test_a_vote_that_is_gone_is_missed_by_the_receipts_of_its_agent(memory: Memory, tmp_path: Path) -> None:
+def test_receipts_reveal_a_removed_vote(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     agent(memory)
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -320,7 +318,7 @@ def test_a_vote_that_is_gone_is_missed_by_the_receipts_of_its_agent(memory: Memo
     assert 1 == replaced.exit_code
 
 
-def test_a_vote_that_was_proved_is_missed_as_such(memory: Memory, tmp_path: Path) -> None:
+def test_removed_proved_vote_is_receipt_missing(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     agent(memory)
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -334,9 +332,7 @@ def test_a_vote_that_was_proved_is_missed_as_such(memory: Memory, tmp_path: Path
     assert {"RECEIPT_MISSING"} == codes(report)
 
 
-def test_receipts_of_somebody_else_that_promise_more_than_there_is_are_no_finding(
-    memory: Memory, tmp_path: Path
-) -> None:
+def test_foreign_receipts_beyond_the_log_are_not_a_finding(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     agent(memory)
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -353,7 +349,7 @@ def test_receipts_of_somebody_else_that_promise_more_than_there_is_are_no_findin
     assert any("not there yet" in told for told in report.outside)
 
 
-def test_accepting_a_file_puts_receipts_aside_that_it_does_not_bear_out(memory: Memory, tmp_path: Path) -> None:
+def test_accept_sets_aside_receipts_that_do_not_match(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     agent(memory)
     memory.call(Backup(target=str(tmp_path / "backup.db")))
@@ -371,7 +367,7 @@ def test_accepting_a_file_puts_receipts_aside_that_it_does_not_bear_out(memory: 
     assert any("put aside" in told for told in accepted.outside)
 
 
-def test_a_witness_knows_that_the_log_was_rewritten(opening: Opening, tmp_path: Path) -> None:
+def test_witness_reveals_a_rewritten_log(opening: Opening, tmp_path: Path) -> None:
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     memory.call(InitVoteLog())
@@ -410,7 +406,7 @@ def test_two_histories_of_one_size_are_a_split_view(opening: Opening, tmp_path: 
     assert {"SPLIT_VIEW"} == codes(report)
 
 
-def test_a_damaged_file_of_receipts_is_told_and_named_ones_are_refused(memory: Memory) -> None:
+def test_damaged_receipts_are_reported_and_refused_if_explicitly_passed(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
@@ -429,9 +425,7 @@ def test_a_damaged_file_of_receipts_is_told_and_named_ones_are_refused(memory: M
         memory.call(VerifyVotes(receipts=[f"{place}.not"]))
 
 
-def test_a_witness_that_cannot_be_read_leaves_the_log_unchecked_and_findings_count_more(
-    opening: Opening, tmp_path: Path
-) -> None:
+def test_unreadable_witness_is_unchecked_but_findings_take_precedence(opening: Opening, tmp_path: Path) -> None:
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
@@ -447,7 +441,7 @@ def test_a_witness_that_cannot_be_read_leaves_the_log_unchecked_and_findings_cou
 
 
 @pytest.mark.skipif(os.name == "nt" or os.geteuid() == 0, reason="needs a folder that may not be read")
-def test_a_folder_of_receipts_that_may_not_be_read_leaves_the_log_unchecked(memory: Memory) -> None:
+def test_unreadable_receipts_folder_leaves_the_log_unchecked(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
@@ -464,7 +458,7 @@ def test_a_folder_of_receipts_that_may_not_be_read_leaves_the_log_unchecked(memo
 # What is remembered of it.
 
 
-def test_what_receipts_do_not_bear_out_is_not_remembered_as_good(memory: Memory, tmp_path: Path) -> None:
+def test_state_contradicted_by_receipts_is_not_saved(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     agent(memory)
     memory.call(VerifyVotes())
@@ -482,7 +476,7 @@ def test_what_receipts_do_not_bear_out_is_not_remembered_as_good(memory: Memory,
     assert 1 == kept.size
 
 
-def test_an_incremental_run_compares_the_receipts_that_came_since(memory: Memory) -> None:
+def test_incremental_run_compares_only_new_receipts(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     for vote in (1, -1):
@@ -502,7 +496,7 @@ def compared(report: VotesReport) -> int:
     return next(int(told.split()[1]) for told in report.outside if told.startswith("receipts: "))
 
 
-def test_a_file_of_receipts_that_changed_before_the_mark_is_read_whole(memory: Memory) -> None:
+def test_receipt_file_changed_before_the_mark_is_reread(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
@@ -523,7 +517,7 @@ def test_a_file_of_receipts_that_changed_before_the_mark_is_read_whole(memory: M
     assert "receipts: none" in gone.outside
 
 
-def test_receipts_that_are_missed_by_an_incremental_run_are_found_by_each_run_after_it(memory: Memory) -> None:
+def test_unmatched_receipts_are_reported_by_every_later_run(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
@@ -539,7 +533,7 @@ def test_receipts_that_are_missed_by_an_incremental_run_are_found_by_each_run_af
     assert all(vote_id in report.findings[0].what for report in found)
 
 
-def test_receipts_of_entries_that_are_not_there_yet_are_looked_at_by_each_run(memory: Memory) -> None:
+def test_receipts_of_future_entries_are_rechecked_by_every_run(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
@@ -557,7 +551,7 @@ def test_receipts_of_entries_that_are_not_there_yet_are_looked_at_by_each_run(me
     assert {"RECEIPT_MISSING"} == codes(after)
 
 
-def test_a_ballot_that_was_handed_in_again_is_no_finding_in_parts_either(
+def test_resubmitted_ballot_is_not_a_finding_in_incremental_runs(
     memory: Memory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(limits, "RECEIPTS_PART", 1)
@@ -581,7 +575,7 @@ def test_a_ballot_that_was_handed_in_again_is_no_finding_in_parts_either(
 # Showing to others.
 
 
-def test_the_history_of_a_fact_has_every_vote_and_word_in_order_and_pages(memory: Memory) -> None:
+def test_fact_history_pages_through_all_events_in_order(memory: Memory) -> None:
     fact = memory.store("one")
     for number, vote in enumerate((1, -1, 0)):
         memory.call(CastVote(id=fact.id, vote=vote, agent=f"a{number}", reason=f"because {number}"))
@@ -598,7 +592,7 @@ def test_the_history_of_a_fact_has_every_vote_and_word_in_order_and_pages(memory
     assert second.next is None
 
 
-def test_a_cursor_that_is_none_is_refused(memory: Memory) -> None:
+def test_invalid_cursor_is_refused(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
 
@@ -607,7 +601,7 @@ def test_a_cursor_that_is_none_is_refused(memory: Memory) -> None:
             memory.call(ReadVoteHistory(fact=fact.id, cursor=junk))
 
 
-def test_a_vote_is_proved_by_id_and_by_number_and_its_receipt_is_completed(memory: Memory, tmp_path: Path) -> None:
+def test_proving_by_id_or_number_completes_the_receipt(memory: Memory, tmp_path: Path) -> None:
     fact = memory.store("one")
     agent(memory)
     counted = memory.call(CastVote(id=fact.id, vote=1, agent="ann", reason="seen it"))
@@ -623,7 +617,7 @@ def test_a_vote_is_proved_by_id_and_by_number_and_its_receipt_is_completed(memor
     assert {"format", "leaf", "proof", "disclosure"} == set(json.loads((tmp_path / "proof.json").read_text()))
 
 
-def test_a_receipt_that_could_not_be_kept_is_made_by_proving_where_the_agents_own_key_is(memory: Memory) -> None:
+def test_proving_recreates_an_unsaved_receipt_if_the_agent_key_is_local(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
@@ -640,7 +634,7 @@ def test_a_receipt_that_could_not_be_kept_is_made_by_proving_where_the_agents_ow
     assert {} == held(memory, "bob")
 
 
-def test_a_receipt_that_could_not_be_kept_is_kept_when_the_vote_is_told_again(memory: Memory) -> None:
+def test_repeating_a_vote_recreates_an_unsaved_receipt(memory: Memory) -> None:
     fact = memory.store("one")
     agent(memory)
     origin = memory.call(InitVoteLog()).origin
@@ -660,7 +654,7 @@ def test_a_receipt_that_could_not_be_kept_is_kept_when_the_vote_is_told_again(me
     assert {} == held(memory, "bob")
 
 
-def test_proving_what_is_no_vote_is_refused(memory: Memory) -> None:
+def test_proving_a_non_vote_is_refused(memory: Memory) -> None:
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
 
@@ -690,7 +684,7 @@ def older(memory: Memory, backup: Path) -> None:
     shutil.copy(backup, memory.path)
 
 
-def test_a_restored_log_goes_on_by_the_admin_key_at_once(memory: Memory, tmp_path: Path) -> None:
+def test_restored_log_resumes_immediately_with_the_admin_key(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
     fact = memory.store("one")
     memory.call(CastVote(id=fact.id, vote=1))
@@ -706,7 +700,7 @@ def test_a_restored_log_goes_on_by_the_admin_key_at_once(memory: Memory, tmp_pat
         assert 4 == again.call(CastVote(id=fact.id, vote=1, agent="tester")).entry
 
 
-def test_a_restored_log_without_its_admin_key_takes_no_votes_until_it_comes(memory: Memory, tmp_path: Path) -> None:
+def test_restored_log_refuses_votes_until_the_admin_key_is_available(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
     fact = memory.store("one")
     origin = memory.call(InitVoteLog()).origin
@@ -726,7 +720,7 @@ def test_a_restored_log_without_its_admin_key_takes_no_votes_until_it_comes(memo
         assert 3 == again.call(CastVote(id=fact.id, vote=1)).entry
 
 
-def test_votes_that_a_backup_lacks_are_handed_in_again_from_the_receipts(memory: Memory, tmp_path: Path) -> None:
+def test_votes_missing_from_a_backup_are_resubmitted_from_receipts(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
     one, two = memory.store("one"), memory.store("two")
     agent(memory)
@@ -745,9 +739,7 @@ def test_votes_that_a_backup_lacks_are_handed_in_again_from_the_receipts(memory:
         assert second.entry != held(again)[second.vote_id].idx
 
 
-def test_a_run_that_ended_before_it_could_keep_a_receipt_is_finished_by_the_next(
-    memory: Memory, tmp_path: Path
-) -> None:
+def test_interrupted_resubmit_is_finished_by_the_next(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
     fact = memory.store("one")
     agent(memory)
@@ -770,7 +762,7 @@ def test_a_run_that_ended_before_it_could_keep_a_receipt_is_finished_by_the_next
         assert again.call(VerifyVotes()).ok
 
 
-def test_an_agent_that_the_backup_does_not_know_has_to_be_registered_first(memory: Memory, tmp_path: Path) -> None:
+def test_agent_missing_from_the_backup_must_be_registered_first(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
     fact = memory.store("one")
     agent(memory)
@@ -788,7 +780,7 @@ def test_an_agent_that_the_backup_does_not_know_has_to_be_registered_first(memor
     assert 1 == done.taken
 
 
-def test_ballots_that_no_longer_fit_are_told_apart(memory: Memory, tmp_path: Path) -> None:
+def test_outdated_ballots_are_reported_separately(memory: Memory, tmp_path: Path) -> None:
     memory.clock.set(times.now())  # restoring goes by the clock of the machine
     one, two = memory.store("one"), memory.store("two")
     agent(memory)
@@ -812,7 +804,7 @@ def test_ballots_that_no_longer_fit_are_told_apart(memory: Memory, tmp_path: Pat
     assert {"PROMISE_BROKEN"} == codes(report)
 
 
-def test_a_file_of_receipts_that_is_not_there_has_nothing_to_hand_in(memory: Memory, tmp_path: Path) -> None:
+def test_missing_receipt_file_resubmits_nothing(memory: Memory, tmp_path: Path) -> None:
     memory.call(InitVoteLog())
 
     done = memory.call(ResubmitVotes(receipts=[str(tmp_path / "none")]))

@@ -1,4 +1,4 @@
-"""Casting votes: what is counted, what is refused and with which kind, and what the answers explain."""
+"""Casting votes: counting, error kinds, and the explanations in responses."""
 
 import hashlib
 import hmac
@@ -158,7 +158,7 @@ def test_three_vouched_agents_verify_a_fact(memory: Memory) -> None:
     ] == (answers[0].missing)
 
 
-def test_verdicts_are_told_wherever_the_fact_is(memory: Memory) -> None:
+def test_verdict_is_shown_wherever_the_fact_appears(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     trusted(memory, "ann", "bob", "cas")
     for name in ("ann", "bob", "cas"):
@@ -174,7 +174,7 @@ def test_verdicts_are_told_wherever_the_fact_is(memory: Memory) -> None:
     assert ["ann saw another date", "bob saw another date", "cas saw another date"] == [v.reason for v in shown.votes]
 
 
-def test_a_resolution_stands_before_the_votes(memory: Memory) -> None:
+def test_resolution_overrides_votes(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     trusted(memory, "ann", "bob", "cas")
     for name in ("ann", "bob", "cas"):
@@ -187,7 +187,7 @@ def test_a_resolution_stands_before_the_votes(memory: Memory) -> None:
     assert ("verified", False, 0) == (opened.verdict, opened.resolved, opened.judged)
 
 
-def test_votes_of_unknown_agents_weigh_nothing_and_say_why(memory: Memory) -> None:
+def test_votes_of_unknown_agents_have_no_weight_and_explain_why(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
 
     answer = memory.call(CastVote(id=fact.id, vote=1, agent="stranger"))
@@ -199,7 +199,7 @@ def test_votes_of_unknown_agents_weigh_nothing_and_say_why(memory: Memory) -> No
     assert (answer.why_zero, answer.vote_id, "server") == (shown.why_zero, shown.vote_id, shown.custody)
 
 
-def test_a_hundred_votes_at_once_under_the_linear_rule_give_exactly_eleven(memory: Memory) -> None:
+def test_hundred_concurrent_votes_score_eleven_under_the_linear_rule(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     log, context = state(memory), memory.app.context
     key = read_admin_key(context, log)
@@ -226,7 +226,7 @@ def test_a_vote_replaces_the_one_before_and_the_ledger_keeps_both(memory: Memory
     assert [0] == [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes]
 
 
-def test_the_same_vote_id_counts_once_and_answers_as_it_did(memory: Memory) -> None:
+def test_repeated_vote_id_is_idempotent(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     trusted(memory, "ann")
     request = CastVote(id=fact.id, vote=1, agent="ann", reason="seen", vote_id=uuid7(1_000_000))
@@ -273,7 +273,7 @@ def test_two_requests_with_one_vote_id_at_once_are_one_vote(memory: Memory) -> N
     assert [False] + [True] * 7 == sorted(answer.repeated for answer in answers)
 
 
-def test_facts_that_cannot_be_voted_on_have_each_their_kind(memory: Memory) -> None:
+def test_unvotable_facts_have_distinct_error_kinds(memory: Memory) -> None:
     forgotten, retracted, kept = (memory.store(f"fact number {number}") for number in range(3))
     trusted(memory, "ann")
     memory.call(ForgetFact(id=forgotten.id))
@@ -300,7 +300,7 @@ def test_a_signed_ballot_is_counted_with_a_promise(memory: Memory) -> None:
     assert answer.promise.startswith(f"cortex-promise/v1\n{answer.origin}\n{answer.entry}\n")
 
 
-def test_a_signed_ballot_sent_again_gives_the_first_place(memory: Memory) -> None:
+def test_resent_ballot_returns_its_original_entry(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     request = Remote(memory, "ann").vote(fact)
 
@@ -311,7 +311,7 @@ def test_a_signed_ballot_sent_again_gives_the_first_place(memory: Memory) -> Non
     assert (first.entry, first.hash, True) == (again.entry, again.hash, again.repeated)
 
 
-def test_ballots_that_do_not_fit_have_each_their_kind(memory: Memory) -> None:
+def test_invalid_ballots_have_distinct_error_kinds(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     ann, bob = Remote(memory, "ann"), Remote(memory, "bob", projects=("billing-*",))
     good = ann.vote(fact)
@@ -348,7 +348,7 @@ def test_ballots_that_do_not_fit_have_each_their_kind(memory: Memory) -> None:
     } == kinds
 
 
-def test_a_clock_that_is_two_minutes_ahead_is_taken(memory: Memory) -> None:
+def test_clock_two_minutes_ahead_is_accepted(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
 
     answer = memory.call(Remote(memory, "ann").vote(fact, at="2026-03-02T09:02:00.000000Z"))
@@ -394,7 +394,7 @@ def test_revoked_and_rotated_keys_sign_nothing_any_more(memory: Memory) -> None:
     assert 1.098612 == memory.call(bob.vote(fact)).weight
 
 
-def test_a_clock_that_jumped_a_month_is_not_believed_without_the_admin(memory: Memory) -> None:
+def test_month_long_clock_jump_needs_admin_confirmation(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     trusted(memory, "ann")
     memory.clock.advance(days=31)
@@ -408,7 +408,7 @@ def test_a_clock_that_jumped_a_month_is_not_believed_without_the_admin(memory: M
     assert 1.098612 == memory.call(CastVote(id=fact.id, vote=1, agent="ann")).weight
 
 
-def test_a_batch_counts_whole_or_not_at_all(memory: Memory) -> None:
+def test_batch_is_atomic(memory: Memory) -> None:
     facts = [memory.store(f"fact number {number}") for number in range(3)]
     trusted(memory, "ann")
     memory.call(RetractFact(id=facts[1].id))
@@ -450,7 +450,7 @@ def test_a_reason_is_bound_by_a_salted_digest(memory: Memory) -> None:
     assert ["seen it"] == [vote.reason for vote in memory.call(ReadVotes(id=fact.id)).votes]
 
 
-def test_an_author_is_told_that_its_own_vote_earns_nothing(memory: Memory) -> None:
+def test_vote_on_ones_own_fact_notes_that_it_earns_nothing(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     trusted(memory, "tester")
 
@@ -459,7 +459,7 @@ def test_an_author_is_told_that_its_own_vote_earns_nothing(memory: Memory) -> No
     assert ["an author earns no reputation by voting on its own fact"] == answer.notes
 
 
-def test_nobody_votes_for_an_agent_whose_key_is_elsewhere(memory: Memory) -> None:
+def test_cannot_vote_as_an_agent_whose_key_is_elsewhere(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     Remote(memory, "ann")
 
@@ -484,7 +484,7 @@ def test_an_agents_own_key_leaves_it_a_receipt(memory: Memory, tmp_path: Path) -
     events.verify(events.Signed(event, (bytes.fromhex(kept[0].sig),)))
 
 
-def test_every_vote_of_many_at_once_is_kept_once(memory: Memory) -> None:
+def test_concurrent_votes_are_each_stored_once(memory: Memory) -> None:
     facts = [memory.store(f"fact number {number}") for number in range(10)]
     trusted(memory, *(f"agent-{number}" for number in range(8)))
     size = state(memory).size
@@ -496,7 +496,7 @@ def test_every_vote_of_many_at_once_is_kept_once(memory: Memory) -> None:
     assert (size + 400, 400) == (state(memory).size, len({answer.vote_id for answer in answers}))
 
 
-def test_an_id_that_stands_twice_in_a_batch_is_refused(memory: Memory) -> None:
+def test_duplicate_id_in_a_batch_is_refused(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     before = held(memory)
 
@@ -506,7 +506,7 @@ def test_an_id_that_stands_twice_in_a_batch_is_refused(memory: Memory) -> None:
     assert before == held(memory)
 
 
-def test_an_older_ballot_takes_no_newer_ones_place(memory: Memory) -> None:
+def test_older_ballot_does_not_replace_a_newer_one(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     remote = Remote(memory, "ann")
     withheld = remote.vote(fact, 1)
@@ -517,7 +517,7 @@ def test_an_older_ballot_takes_no_newer_ones_place(memory: Memory) -> None:
     assert [-1] == [vote.vote for vote in memory.call(ReadVotes(id=fact.id)).votes]
 
 
-def test_a_ballot_in_a_batch_is_compared_as_exactly_as_alone(memory: Memory) -> None:
+def test_batch_detects_id_conflicts_like_a_single_vote(memory: Memory) -> None:
     fact, other = memory.store("Invoices are sent on the 3rd"), memory.store("another one")
     remote = Remote(memory, "ann")
     first = remote.vote(fact)
@@ -540,7 +540,7 @@ def test_a_ballot_in_a_batch_is_compared_as_exactly_as_alone(memory: Memory) -> 
     assert ("id_conflict", before) == (caught.value.kind, held(memory))
 
 
-def test_a_name_that_a_client_claims_signs_with_no_agents_own_key(memory: Memory) -> None:
+def test_client_claimed_name_cannot_use_an_agents_own_key(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     memory.call(AddAgent(name="auditor"))
     before = held(memory)
@@ -552,7 +552,7 @@ def test_a_name_that_a_client_claims_signs_with_no_agents_own_key(memory: Memory
     assert (before[0] + 2, "server") == (state(memory).size, counted.custody)
 
 
-def test_a_key_to_a_node_that_is_no_agents_signs_with_no_agents_own_key(memory: Memory) -> None:
+def test_general_api_key_cannot_use_an_agents_own_key(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     memory.call(AddAgent(name="auditor"))
     caller = {"actor": "team", "face": "rest", "claimed": True, "grant": Permissions("write", key="k")}
@@ -569,7 +569,7 @@ def test_a_key_to_a_node_that_is_no_agents_signs_with_no_agents_own_key(memory: 
     assert before == held(memory)
 
 
-def test_a_key_to_a_node_that_is_one_agents_votes_as_that_agent_alone(memory: Memory) -> None:
+def test_agent_api_key_votes_only_as_that_agent(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     memory.call(AddAgent(name="auditor"))
     eve = Remote(memory, "eve")
@@ -608,7 +608,7 @@ def test_names_that_differ_by_case_alone_are_one_name(memory: Memory) -> None:
         memory.call(AddAgent(name="auditor"))
 
 
-def test_who_votes_by_a_name_in_another_case_is_told_the_agent_to_vote_as(memory: Memory) -> None:
+def test_name_in_another_letter_case_suggests_the_registered_agent(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     memory.call(AddAgent(name="reviewer"))
     keys = sorted(memory.home.rglob("*.key"))
@@ -620,7 +620,7 @@ def test_who_votes_by_a_name_in_another_case_is_told_the_agent_to_vote_as(memory
     assert keys == sorted(memory.home.rglob("*.key"))
 
 
-def test_resolving_again_judges_nobody_again(memory: Memory) -> None:
+def test_repeated_resolution_does_not_rescore_voters(memory: Memory) -> None:
     fact = memory.store("Invoices are sent on the 3rd")
     trusted(memory, "ann")
     memory.call(CastVote(id=fact.id, vote=1, agent="ann"))
@@ -630,7 +630,7 @@ def test_resolving_again_judges_nobody_again(memory: Memory) -> None:
     assert [1, 0, 1] == judged
 
 
-def test_another_policy_is_no_word_about_the_clock(memory: Memory) -> None:
+def test_policy_change_does_not_confirm_the_clock(memory: Memory) -> None:
     state(memory)
     memory.clock.advance(days=31)
 

@@ -1,4 +1,4 @@
-"""The rules: a log that is replayed gives the same tables, and weights or tables that were changed are found."""
+"""Replaying a log reproduces its tables, and changed weights or tables are found."""
 
 import re
 import subprocess
@@ -36,13 +36,13 @@ def found(log: VoteLog, **options: Any) -> list[tuple[str, int | None]]:
     return [(finding.code, finding.entry) for finding in log.verified(**options).findings]
 
 
-def test_a_log_replayed_from_empty_gives_the_same_tables_byte_for_byte(log: VoteLog) -> None:
+def test_replay_reproduces_the_tables_byte_for_byte(log: VoteLog) -> None:
     again = replay.replay(replay.read_events(log.tx, log.origin))
 
     assert replay.dump(log.tx) == replay.dump(again)
 
 
-def test_a_dump_tells_every_table_apart(log: VoteLog) -> None:
+def test_dump_labels_every_table(log: VoteLog) -> None:
     before = replay.dump(log.tx)
 
     log.tx.execute("UPDATE vote_agent SET for_e6 = for_e6 + 1 WHERE name = 'a0'")
@@ -52,7 +52,7 @@ def test_a_dump_tells_every_table_apart(log: VoteLog) -> None:
         assert f'["{table}",'.encode() in before
 
 
-def test_another_process_with_another_hash_seed_replays_to_the_same_bytes(log: VoteLog) -> None:
+def test_replay_does_not_depend_on_the_hash_seed(log: VoteLog) -> None:
     told = (
         "import apsw, sys; from cortex.votes.verification import replay; tx = apsw.Connection(sys.argv[1]);"
         "sys.stdout.buffer.write(replay.dump(replay.replay(replay.read_events(tx, sys.argv[2]))))"
@@ -103,7 +103,7 @@ def play(log: VoteLog, action: str, who: int, what: int, vote: int) -> None:
 
 @settings(max_examples=examples(8, 100), suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(actions=ACTIONS, later=ACTIONS)
-def test_any_history_replays_to_the_same_tables_at_once_and_in_two_steps(
+def test_any_history_replays_the_same_in_one_or_two_steps(
     tmp_path_factory: pytest.TempPathFactory, actions: list[Any], later: list[Any]
 ) -> None:
     log = VoteLog(tmp_path_factory.mktemp("any"), policy=QUICK)
@@ -123,7 +123,7 @@ def test_any_history_replays_to_the_same_tables_at_once_and_in_two_steps(
     log.close()
 
 
-def test_a_weight_that_the_rules_do_not_give_is_found(log: VoteLog) -> None:
+def test_weight_that_violates_the_rules_is_found(log: VoteLog) -> None:
     log.edit("UPDATE vote_ledger SET weight_e6 = 3000000, vote_weight = 3.0 WHERE id = 40")
     relink(log, 39)
 
@@ -156,7 +156,7 @@ def test_a_forged_weight_that_was_counted_is_found_in_the_tables_too(log: VoteLo
         "DELETE FROM vote_judged",
     ],
 )
-def test_a_table_that_the_votes_do_not_come_to_is_found(log: VoteLog, sql: str) -> None:
+def test_table_that_disagrees_with_the_votes_is_found(log: VoteLog, sql: str) -> None:
     log.tx.execute(sql)
 
     assert {"STATE_POLICY"} == {code for code, _ in found(log)}
@@ -181,7 +181,7 @@ def test_a_finding_names_each_column_that_differs_and_no_other(log: VoteLog) -> 
     assert f"vote_tally {fact_id(5)}, {digest_of(5)} {told}" == what
 
 
-def test_a_row_that_is_missing_or_too_much_is_told_as_that(log: VoteLog) -> None:
+def test_missing_and_extra_rows_are_reported(log: VoteLog) -> None:
     log.tx.execute("DELETE FROM vote_agent WHERE name = 'a0'")
     log.tx.execute("INSERT INTO vote_agent SELECT 'zoe', level, for_e6, against_e6, day, since FROM vote_agent LIMIT 1")
 
@@ -193,20 +193,20 @@ def test_a_row_that_is_missing_or_too_much_is_told_as_that(log: VoteLog) -> None
     ] == found
 
 
-def test_an_event_by_nobody_who_may_has_no_effect_on_what_the_votes_come_to(log: VoteLog) -> None:
+def test_unauthorized_event_does_not_affect_the_tables(log: VoteLog) -> None:
     idx = forge(log, log.ballot("t0", 1, agent="a1"))
 
     assert [("KEY_NOT_VALID", idx)] == found(log)
 
 
-def test_an_old_key_that_was_put_back_and_used_is_found_even_without_the_signature_pass(log: VoteLog) -> None:
+def test_reused_old_key_is_found_without_the_signature_pass(log: VoteLog) -> None:
     log.tx.execute("UPDATE vote_key SET until_idx = NULL, ended = NULL WHERE ended = 'revoked' AND agent = 'a2'")
     idx = log.vote("a2", 3).idx
 
     assert {("KEY_NOT_VALID", idx), ("STATE_POLICY", None)} == set(found(log, signatures=False))
 
 
-def test_a_log_restored_to_another_root_and_a_time_that_jumped_are_found(log: VoteLog) -> None:
+def test_wrong_restore_root_and_time_jump_are_found(log: VoteLog) -> None:
     event = log.event(
         events.LogRestored, key=public(log.admin), root=digest_of(7), size=3, vkey=log.node_key.vkey(log.origin)
     )
@@ -220,14 +220,14 @@ def test_a_log_restored_to_another_root_and_a_time_that_jumped_are_found(log: Vo
 
 
 @pytest.mark.parametrize("change", ["vote = 9", "fact_id = 'x'", "at = 'yesterday'", "agent_id = 'a b'"])
-def test_a_ballot_out_of_form_is_found_and_stops_nothing(log: VoteLog, change: str) -> None:
+def test_malformed_ballot_is_found_and_replay_continues(log: VoteLog, change: str) -> None:
     log.edit(f"UPDATE vote_ledger SET {change} WHERE id = 40")
     relink(log, 39)
 
     assert ("LEAF_FORM", 39) in found(log, signatures=False)
 
 
-def test_a_time_that_is_none_is_found_and_stops_nothing(log: VoteLog) -> None:
+def test_invalid_time_is_found_and_replay_continues(log: VoteLog) -> None:
     log.edit("UPDATE vote_ledger SET timestamp = '2026-03-99T09:00:00.000000Z' WHERE id = 40")
     relink(log, 39)
 
@@ -241,7 +241,7 @@ def copy_of(log: VoteLog) -> Path:
     return replay_copy.copy_path(log.home, log.path)
 
 
-def test_an_incremental_run_goes_on_with_the_copy_and_compares_what_it_touched(log: VoteLog) -> None:
+def test_incremental_run_resumes_the_copy_and_compares_touched_rows(log: VoteLog) -> None:
     assert log.verified().ok
     size = apsw.Connection(str(copy_of(log))).execute("SELECT size FROM vote_log").fetchone()
     log.wait(days=3)
@@ -262,7 +262,7 @@ def test_an_incremental_run_goes_on_with_the_copy_and_compares_what_it_touched(l
 
 
 @pytest.mark.parametrize("damage", ["gone", "junk", "cut", "empty", "other log", "edited", "longer", "older schema"])
-def test_a_copy_of_no_use_is_replaced_and_raises_no_alarm(log: VoteLog, tmp_path: Path, damage: str) -> None:
+def test_unusable_copy_is_replaced_without_a_finding(log: VoteLog, tmp_path: Path, damage: str) -> None:
     assert log.verified().ok
     file = copy_of(log)
     log.vote("a0", 3)
@@ -298,7 +298,7 @@ def test_a_copy_of_no_use_is_replaced_and_raises_no_alarm(log: VoteLog, tmp_path
     assert ([], None) == (report.findings, report.not_remembered)
 
 
-def test_a_copy_that_another_verification_is_at_is_left_alone(log: VoteLog) -> None:
+def test_copy_in_use_by_another_verification_is_left_alone(log: VoteLog) -> None:
     assert log.verified().ok
     log.vote("a0", 3)
     other = apsw.Connection(str(copy_of(log)))
@@ -313,7 +313,7 @@ def test_a_copy_that_another_verification_is_at_is_left_alone(log: VoteLog) -> N
     assert None is log.verified(incremental=True).not_remembered
 
 
-def test_a_journal_that_a_crash_left_is_not_played_back_into_a_new_copy(log: VoteLog) -> None:
+def test_leftover_journal_is_not_applied_to_a_new_copy(log: VoteLog) -> None:
     assert log.verified().ok
     journal = copy_of(log).with_name(f"{copy_of(log).name}-journal")
     journal.write_bytes(b"\xd9\xd5\x05\xf9\x20\xa1\x63\xd7" + b"\x00" * 2_000)
@@ -323,7 +323,7 @@ def test_a_journal_that_a_crash_left_is_not_played_back_into_a_new_copy(log: Vot
     assert not journal.exists()
 
 
-def test_a_copy_that_cannot_be_kept_leaves_nothing_and_the_verification_is_done(log: VoteLog) -> None:
+def test_unsavable_copy_leaves_no_files_and_verification_completes(log: VoteLog) -> None:
     (copy_of(log) / "in the way").mkdir(parents=True)
 
     report = log.verified()
@@ -333,7 +333,7 @@ def test_a_copy_that_cannot_be_kept_leaves_nothing_and_the_verification_is_done(
     assert [verified_state.state_path(log.home, log.path), copy_of(log)] == sorted(copy_of(log).parent.iterdir())
 
 
-def test_what_was_found_is_neither_remembered_nor_kept(log: VoteLog) -> None:
+def test_run_with_findings_saves_neither_state_nor_copy(log: VoteLog) -> None:
     assert log.verified().ok
     kept = copy_of(log).read_bytes()
     forge(log, log.ballot("t0", 1, agent="a1"))
@@ -344,7 +344,7 @@ def test_what_was_found_is_neither_remembered_nor_kept(log: VoteLog) -> None:
     assert kept == copy_of(log).read_bytes()
 
 
-def test_what_killed_runs_left_is_removed_and_what_others_are_at_stays(log: VoteLog) -> None:
+def test_leftovers_of_killed_runs_are_removed_but_live_files_are_not(log: VoteLog) -> None:
     folder = copy_of(log).parent
     folder.mkdir(parents=True)
     left, junk, live = (folder / f".{copy_of(log).name}.{name}" for name in ("left", "junk", "live"))
@@ -358,7 +358,7 @@ def test_what_killed_runs_left_is_removed_and_what_others_are_at_stays(log: Vote
     other.close()
 
 
-def test_a_disk_that_takes_no_copy_is_no_hindrance(log: VoteLog) -> None:
+def test_full_disk_does_not_block_replay(log: VoteLog) -> None:
     tx, size = log.tx, log.value("SELECT size FROM vote_log")
     with replay_copy.open_copy(copy_of(log), tx, log.origin, size, b"", resume=False) as copy:
         copy.tx.execute("PRAGMA max_page_count = 60")

@@ -1,4 +1,4 @@
-"""A replay gives the same to the byte: twice here, and on every version of Python that runs this test."""
+"""Replay output is byte-identical across runs and Python versions."""
 
 import hashlib
 import random
@@ -42,7 +42,7 @@ def _busy_log(folder: Path) -> VoteLog:
     return log
 
 
-def test_a_replay_gives_the_same_to_the_byte_everywhere(tmp_path: Path) -> None:
+def test_replay_matches_the_golden_hash(tmp_path: Path) -> None:
     log = _busy_log(tmp_path / "log")
 
     held = replay.dump(log.tx)

@@ -1,4 +1,4 @@
-"""Who signed: every signature of every event, by keys that were valid at their place, and no event twice."""
+"""Every event must be signed by keys that were valid at its position, and may appear only once."""
 
 from pathlib import Path
 from typing import Any
@@ -53,7 +53,7 @@ def test_an_edited_signature_is_found_at_its_vote_and_at_its_event(log: VoteLog)
     assert {"EVENT_SIG", "AGENT_SIG", "KEY_NOT_VALID"} == {code for code, _ in found}
 
 
-def test_a_forged_vote_by_a_key_of_its_own_is_not_signed_by_the_agent(log: VoteLog) -> None:
+def test_vote_forged_with_an_unregistered_key_is_found(log: VoteLog) -> None:
     ballot = log.ballot("t0", 1).event
     own = seed_of("mallory")
     told = events.message(ballot)
@@ -78,7 +78,7 @@ def test_a_vote_of_another_agent_with_ones_own_key_is_not_valid(log: VoteLog) ->
 
 
 @pytest.mark.parametrize(("name", "number"), [("a1", 0), ("a2", 0), ("u1", 0)], ids=["rotated", "revoked", "all"])
-def test_a_key_that_ended_is_not_valid_afterwards_but_was_before(log: VoteLog, name: str, number: int) -> None:
+def test_ended_key_is_valid_only_for_earlier_entries(log: VoteLog, name: str, number: int) -> None:
     assert [] == signed_by(log)
     log.keys[name] = seed_of(name, number)
 
@@ -105,7 +105,7 @@ def test_a_key_that_ended_is_not_valid_afterwards_but_was_before(log: VoteLog, n
         "resolve",
     ],
 )
-def test_an_event_by_somebody_who_may_not_is_not_valid(log: VoteLog, kind: str) -> None:
+def test_unauthorized_event_is_not_valid(log: VoteLog, kind: str) -> None:
     own, old = seed_of("mallory"), seed_of("admin")
     mine, before = public(own), public(old)
     change = {"agent": "t0", "by": mine, "custody": "agent", "key": public(seed_of("x")), "projects": ["*"]}
@@ -138,7 +138,7 @@ def test_an_event_by_somebody_who_may_not_is_not_valid(log: VoteLog, kind: str) 
     assert {expected} == {one for one in found if one[0] != "TREE_STATE"}
 
 
-def test_a_key_swapped_in_the_event_that_brought_it_is_not_signed_for(log: VoteLog) -> None:
+def test_key_swapped_in_its_registration_event_fails_the_signature(log: VoteLog) -> None:
     swapped = public(seed_of("mallory"))
     log.edit("UPDATE vote_ledger SET event = replace(event, ?, ?) WHERE id = 2", (public(seed_of("a0")), swapped))
     relink(log, 1)
@@ -147,7 +147,7 @@ def test_a_key_swapped_in_the_event_that_brought_it_is_not_signed_for(log: VoteL
 
 
 @pytest.mark.parametrize("incremental", [False, True])
-def test_an_old_signed_vote_or_event_that_is_appended_again_is_found(log: VoteLog, incremental: bool) -> None:
+def test_replayed_vote_or_event_is_found(log: VoteLog, incremental: bool) -> None:
     assert [] == signed_by(log)
     kept = [(signed.event.id, signed) for signed, _ in replay.read_events(log.tx, log.origin)]
     text = log.value("SELECT sql FROM sqlite_schema WHERE name = 'vote_ledger_event'")
@@ -162,7 +162,7 @@ def test_an_old_signed_vote_or_event_that_is_appended_again_is_found(log: VoteLo
     assert [idx] == [finding.entry for finding in report.findings if finding.code == "EVENT_TWICE"]
 
 
-def test_the_keys_of_a_copy_are_those_of_the_leaves_at_every_size(log: VoteLog) -> None:
+def test_keys_from_the_copy_match_the_leaves_at_every_size(log: VoteLog) -> None:
     tx, origin = log.tx, log.origin
     size = log.value("SELECT size FROM vote_log")
 
@@ -172,7 +172,7 @@ def test_the_keys_of_a_copy_are_those_of_the_leaves_at_every_size(log: VoteLog) 
             assert key_validity.keys_at(tx, None, origin, at) == key_validity.keys_at(tx, copy.tx, origin, at)
 
 
-def test_keys_of_a_copy_that_ends_earlier_go_on_with_the_leaves(built: VoteLog, tmp_path: Path) -> None:
+def test_keys_from_an_older_copy_are_updated_from_the_leaves(built: VoteLog, tmp_path: Path) -> None:
     log = VoteLog(tmp_path)
     log.agents(2)
     assert log.verified().ok
@@ -187,7 +187,7 @@ def test_keys_of_a_copy_that_ends_earlier_go_on_with_the_leaves(built: VoteLog, 
     assert 1 == report.signatures
 
 
-def test_a_row_that_holds_no_event_has_no_effect_and_stops_nothing(log: VoteLog) -> None:
+def test_row_without_a_valid_event_is_skipped(log: VoteLog) -> None:
     log.edit("UPDATE vote_ledger SET event = '[]' WHERE id = 3")
     log.edit("UPDATE vote_ledger SET key = NULL WHERE id = 20")
     log.edit("UPDATE vote_ledger SET fact_id = 'x' WHERE id = 2")

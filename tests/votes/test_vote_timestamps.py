@@ -1,4 +1,4 @@
-"""Timestamps of checkpoints by a real authority, kept with them."""
+"""Checkpoint timestamps from a real authority."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -18,7 +18,7 @@ Opening = Callable[..., Memory]
 
 
 @needs_program("openssl")
-def test_a_timestamp_is_kept_with_the_checkpoint_and_holds_when_witnesses_sign_it(
+def test_timestamp_is_stored_and_stays_valid_after_cosigning(
     authority: Authority, opening: Opening, tmp_path: Path
 ) -> None:
     roots = tmp_path / "roots.pem"
@@ -41,7 +41,7 @@ def test_a_timestamp_is_kept_with_the_checkpoint_and_holds_when_witnesses_sign_i
 
 
 @needs_program("openssl")
-def test_without_roots_a_timestamp_is_kept_and_its_time_is_not_claimed(authority: Authority, opening: Opening) -> None:
+def test_timestamp_without_roots_is_stored_but_unchecked(authority: Authority, opening: Opening) -> None:
     kind = "Content-Type: application/timestamp-reply"
     with serving_stamps(lambda question: (200, kind, authority.answer(question))) as (url, _):
         memory = opening(timestamp_url=url)

@@ -1,4 +1,4 @@
-"""What was voted on against the facts that are held: edits are found, honest changes raise nothing."""
+"""Voted texts are checked against the stored facts: tampering is found, and legitimate changes pass."""
 
 import hashlib
 import hmac
@@ -54,7 +54,7 @@ def edit(memory: Memory, sql: str, *bindings: Any) -> None:
     connection.close()
 
 
-def test_votes_on_facts_that_are_as_they_were_raise_nothing(memory: Memory) -> None:
+def test_votes_on_unchanged_facts_have_no_findings(memory: Memory) -> None:
     facts = [memory.store(f"fact {number}", seq=number, thread="t", tags=["x"]) for number in range(3)]
     for fact in facts:
         for agent in ("a", "b"):
@@ -67,7 +67,7 @@ def test_votes_on_facts_that_are_as_they_were_raise_nothing(memory: Memory) -> N
     assert "text" in report.passes
 
 
-def test_revising_retracting_forgetting_and_renaming_raise_nothing(memory: Memory) -> None:
+def test_revise_retract_forget_and_rename_give_no_findings(memory: Memory) -> None:
     facts = [memory.store(f"fact {number}", project="second") for number in range(3)]
     for fact in facts:
         vote(memory, fact, reason="because")
@@ -84,7 +84,7 @@ def test_revising_retracting_forgetting_and_renaming_raise_nothing(memory: Memor
     assert [] == found(memory, incremental=True)
 
 
-def test_a_text_counts_once_however_many_voted_on_it_and_one_that_is_gone_not_at_all(memory: Memory) -> None:
+def test_each_existing_text_is_counted_once(memory: Memory) -> None:
     kept, gone = memory.store("kept"), memory.store("gone")
     for fact in (kept, gone):
         vote(memory, fact)
@@ -121,7 +121,7 @@ def test_an_old_revision_counts_too(memory: Memory) -> None:
     assert ["FACT_CHANGED"] == found(memory)
 
 
-def test_a_fact_that_is_gone_without_having_been_forgotten_is_found(memory: Memory) -> None:
+def test_fact_deleted_without_forgetting_is_found(memory: Memory) -> None:
     fact, other = memory.store("goes"), memory.store("stays")
     vote(memory, fact)
     vote(memory, other)
@@ -131,7 +131,7 @@ def test_a_fact_that_is_gone_without_having_been_forgotten_is_found(memory: Memo
     assert ["FACT_MISSING"] == found(memory)
 
 
-def test_votes_on_a_fact_or_a_text_that_no_entry_recorded_are_found(memory: Memory) -> None:
+def test_votes_on_unrecorded_facts_or_texts_are_found(memory: Memory) -> None:
     fact, other = memory.store("one"), memory.store("two")
     vote(memory, fact)
     vote(memory, other)
@@ -142,7 +142,7 @@ def test_votes_on_a_fact_or_a_text_that_no_entry_recorded_are_found(memory: Memo
     assert ["FACT_CHANGED", "FACT_MISSING"] == sorted(found(memory))
 
 
-def test_another_author_than_the_ledger_has_is_found(memory: Memory) -> None:
+def test_author_that_differs_from_the_ledger_is_found(memory: Memory) -> None:
     vote(memory, memory.store("one"))
 
     edit(memory, "UPDATE transactions SET actor = 'somebody else' WHERE kind = 'fact'")
@@ -169,7 +169,7 @@ def test_the_reason_of_a_resolution_is_checked_as_well(memory: Memory) -> None:
     assert ["REASON_CHANGED"] == found(memory)
 
 
-def test_a_reason_without_a_vote_and_one_of_a_forgotten_fact_are_found(memory: Memory) -> None:
+def test_orphaned_reason_and_reason_of_a_forgotten_fact_are_found(memory: Memory) -> None:
     kept, gone = memory.store("kept"), memory.store("gone")
     plain = vote(memory, kept)
     vote_id = vote(memory, gone, reason="because")
@@ -184,7 +184,7 @@ def test_a_reason_without_a_vote_and_one_of_a_forgotten_fact_are_found(memory: M
     assert "was forgotten" in report.findings[0].what
 
 
-def test_a_reason_need_not_be_here(memory: Memory) -> None:
+def test_missing_reason_is_not_a_finding(memory: Memory) -> None:
     vote(memory, memory.store("one"), reason="because")
 
     edit(memory, "DELETE FROM vote_reason")
@@ -205,7 +205,7 @@ def test_the_digest_of_a_reason_is_its_hmac_under_the_prefix(memory: Memory) -> 
     assert row[1] == hmac.new(row[0], b"cortex-reason/v1\nbecause", hashlib.sha256).digest()
 
 
-def test_an_incremental_run_checks_the_texts_of_new_votes_only_and_a_run_without_texts_leaves_them(
+def test_incremental_run_checks_only_texts_not_yet_checked(
     memory: Memory,
 ) -> None:
     one, two = memory.store("one"), memory.store("two")
@@ -227,7 +227,7 @@ def test_an_incremental_run_checks_the_texts_of_new_votes_only_and_a_run_without
 # The operation around the passes.
 
 
-def test_each_run_is_written_down_with_what_it_found(memory: Memory) -> None:
+def test_each_run_is_recorded_with_its_findings(memory: Memory) -> None:
     vote(memory, memory.store("one"))
     assert told(memory).ok
     edit(memory, "UPDATE revision SET content = 'edited'")
@@ -242,7 +242,7 @@ def test_each_run_is_written_down_with_what_it_found(memory: Memory) -> None:
     assert [("votes", 1, 0, 3, 1, 1, 0), ("votes", 1, 1, 3, 1, 1, 0), ("votes", 0, 0, 3, 1, 1, 1)] == list(rows)
 
 
-def test_a_worker_process_says_the_same(memory: Memory) -> None:
+def test_worker_process_gives_the_same_report(memory: Memory) -> None:
     vote(memory, memory.store("one"))
     here = told(memory)
     task = run.build_task(memory.app.context, VoteTask, incremental=False)
@@ -258,7 +258,7 @@ def test_a_worker_process_says_the_same(memory: Memory) -> None:
     assert {"entries", "signatures", "rules", "voted facts"} == {what for _, _, what in seen}
 
 
-def test_a_file_without_votes_is_nothing_to_check(memory: Memory) -> None:
+def test_database_without_votes_is_reported_as_not_checked(memory: Memory) -> None:
     memory.store("one")
 
     report = told(memory)
@@ -284,7 +284,7 @@ def test_the_record_of_runs_keeps_the_newest(tmp_path: Path) -> None:
     assert [run_history.INTEGRITY_CHECKS_MAX + 4, run_history.INTEGRITY_CHECKS_MAX + 5] == ids
 
 
-def test_a_run_with_the_greatest_number_there_is_does_not_stay_the_newest(tmp_path: Path) -> None:
+def test_run_with_the_maximum_id_does_not_stay_the_newest(tmp_path: Path) -> None:
     tx = open_blank(str(tmp_path / "x.db"))
     run = VerificationRun(
         log="votes", started_at="a", finished_at="b", incremental=False, size=1, votes=0, ok=True, passes=[],

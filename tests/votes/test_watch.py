@@ -1,4 +1,4 @@
-"""What a process that stays does by itself: it verifies what is due, tells what it finds, and has witnesses look."""
+"""The background watch of a long-running process: scheduled verification, alerts and witnessing."""
 
 import json
 import logging
@@ -42,7 +42,7 @@ def voted(memory: Memory) -> Memory:
 # When.
 
 
-def test_both_logs_are_verified_whole_first_then_by_what_is_new_and_whole_again_a_day_later(voted: Memory) -> None:
+def test_watch_verifies_fully_then_incrementally_then_fully_after_a_day(voted: Memory) -> None:
     look(voted, workers=True)
     look(voted, workers=True)
     voted.clock.advance(hours=1)
@@ -63,7 +63,7 @@ def test_a_run_of_another_process_counts(voted: Memory) -> None:
     assert 2 == len(runs(voted))
 
 
-def test_a_run_by_hand_counts_too(voted: Memory) -> None:
+def test_manual_run_counts(voted: Memory) -> None:
     voted.call(VerifyVotes())
 
     look(voted)
@@ -72,7 +72,7 @@ def test_a_run_by_hand_counts_too(voted: Memory) -> None:
 
 
 @pytest.mark.parametrize("left_out", ["signatures", "policy", "text"])
-def test_a_run_by_hand_that_leaves_a_pass_out_does_not_count(voted: Memory, left_out: str) -> None:
+def test_manual_run_that_skips_a_pass_does_not_count(voted: Memory, left_out: str) -> None:
     voted.call(VerifyVotes(**{left_out: False}))
     voted.call(VerifyLedger(text=left_out != "text"))
 
@@ -82,7 +82,7 @@ def test_a_run_by_hand_that_leaves_a_pass_out_does_not_count(voted: Memory, left
     assert counted == runs(voted)[2:]
 
 
-def test_a_file_whose_tables_are_not_those_of_cortex_is_not_verified_again_at_every_look(voted: Memory) -> None:
+def test_changed_schema_is_not_reverified_on_every_poll(voted: Memory) -> None:
     with voted.sql() as connection:
         connection.execute("ALTER TABLE vote_reason ADD COLUMN more TEXT")
 
@@ -92,7 +92,7 @@ def test_a_file_whose_tables_are_not_those_of_cortex_is_not_verified_again_at_ev
     assert [("transactions", 0, 0), ("votes", 0, 0)] == runs(voted)
 
 
-def test_what_somebody_wrote_among_the_passes_counts_as_no_run(voted: Memory) -> None:
+def test_run_with_junk_passes_does_not_count(voted: Memory) -> None:
     look(voted)
     with voted.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET passes = 'junk'")
@@ -102,7 +102,7 @@ def test_what_somebody_wrote_among_the_passes_counts_as_no_run(voted: Memory) ->
     assert 4 == len(runs(voted))
 
 
-def test_nothing_is_verified_where_the_settings_say_never(opening: Opening) -> None:
+def test_watch_can_be_disabled(opening: Opening) -> None:
     memory = opening(verify_every_seconds=0, verify_full_seconds=0)
     memory.store("one")
 
@@ -111,7 +111,7 @@ def test_nothing_is_verified_where_the_settings_say_never(opening: Opening) -> N
     assert [] == runs(memory)
 
 
-def test_a_clock_that_was_set_back_does_not_keep_verifications_away(voted: Memory) -> None:
+def test_clock_set_back_does_not_delay_verification(voted: Memory) -> None:
     look(voted)
     voted.clock.advance(days=-3)
 
@@ -121,7 +121,7 @@ def test_a_clock_that_was_set_back_does_not_keep_verifications_away(voted: Memor
     assert 4 == len(runs(voted))
 
 
-def test_while_another_process_verifies_this_one_does_not(voted: Memory) -> None:
+def test_only_one_process_verifies_at_a_time(voted: Memory) -> None:
     place = voted.home / "verified"
     place.mkdir(parents=True)
     code = (
@@ -169,7 +169,7 @@ def test_a_finding_is_counted_logged_and_shown_by_status(voted: Memory, caplog: 
     assert "LEAF_HASH" in shown["votes"].codes
 
 
-def test_runs_and_times_are_figures(voted: Memory) -> None:
+def test_runs_and_times_are_exported_as_metrics(voted: Memory) -> None:
     before = figure(metrics.VERIFICATION_RUNS, "votes", "valid")
 
     look(voted)
@@ -178,7 +178,7 @@ def test_runs_and_times_are_figures(voted: Memory) -> None:
     assert 1_772_442_000.0 == figure(metrics.LAST_VERIFICATION, "votes")
 
 
-def test_a_log_that_was_removed_with_all_its_traces_in_the_file_is_missed(voted: Memory) -> None:
+def test_completely_removed_log_is_a_rollback(voted: Memory) -> None:
     look(voted)
     with voted.sql() as connection:
         connection.execute("DROP TRIGGER vote_ledger_stay")
@@ -206,7 +206,7 @@ def test_a_finding_is_sent_to_the_webhook_without_contents(opening: Opening) -> 
     assert {"event", "log", "origin", "at", "findings"} == set(body)
 
 
-def test_a_webhook_that_fails_for_now_is_asked_again(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_temporarily_failing_webhook_is_retried(opening: Opening, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(runtime_alerts, "ALERT_PAUSE_SECONDS", 0.01)
     with webhook(503, 200) as (url, got):
         alerts = Alerts(opening(alert_webhook=url).app.context.settings.alert_webhook)
@@ -217,7 +217,7 @@ def test_a_webhook_that_fails_for_now_is_asked_again(opening: Opening, monkeypat
     assert 2 == len(got)
 
 
-def test_a_webhook_that_refuses_is_not_asked_again_and_its_url_is_not_logged(
+def test_refusing_webhook_is_not_retried_and_its_url_is_not_logged(
     opening: Opening, caplog: pytest.LogCaptureFixture
 ) -> None:
     with webhook(404) as (url, got), caplog.at_level(logging.WARNING, "cortex.ledger"):
@@ -259,7 +259,7 @@ def test_an_unreachable_webhook_is_logged_once(
     assert 1 == caplog.text.count("(unreachable)")
 
 
-def test_more_alerts_than_fit_are_dropped_and_told(
+def test_alerts_beyond_the_queue_limit_are_dropped_and_logged(
     opening: Opening, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runtime_alerts, "ALERTS_WAITING_MAX", 1)
@@ -281,7 +281,7 @@ def test_more_alerts_than_fit_are_dropped_and_told(
 # Witnesses.
 
 
-def test_a_witness_takes_the_checkpoints_of_both_logs_once(memory: Memory, opening: Opening, tmp_path: Path) -> None:
+def test_witness_receives_each_checkpoint_of_both_logs_once(memory: Memory, opening: Opening, tmp_path: Path) -> None:
     fact = memory.store("one")
     vkeys = [memory.call(InitVoteLog()).vkey]
     with memory.sql() as connection:
@@ -331,7 +331,7 @@ def test_a_witness_that_has_seen_another_history_raises_an_alarm(
 # Ending.
 
 
-def test_a_watch_ends_with_its_application_at_once(tmp_path: Path, opening: Opening) -> None:
+def test_watch_stops_promptly_with_its_application(tmp_path: Path, opening: Opening) -> None:
     memory = opening()
     before = {thread.name for thread in threading.enumerate()}
 
@@ -342,7 +342,7 @@ def test_a_watch_ends_with_its_application_at_once(tmp_path: Path, opening: Open
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs signals")
-def test_a_process_ends_in_the_middle_of_a_verification(tmp_path: Path) -> None:
+def test_process_can_exit_during_a_verification(tmp_path: Path) -> None:
     code = (
         "import sys, threading\nfrom pathlib import Path\nimport cortex\n"
         "from cortex.ops.verification import runner, schedule\nschedule.WATCH_LOOK_SECONDS = 0.01\n"

@@ -1,4 +1,4 @@
-"""What somebody put in the file, or what became of the own folder, keeps no self-verification away."""
+"""Tampering with the database or the home folder cannot suppress background verification."""
 
 import json
 import shutil
@@ -36,7 +36,7 @@ def voted(memory: Memory) -> Memory:
 
 
 @pytest.mark.parametrize("column", ["passes", "finished_at", "findings", "log"])
-def test_runs_whose_text_is_none_count_as_no_runs(voted: Memory, column: str) -> None:
+def test_runs_with_invalid_text_do_not_count(voted: Memory, column: str) -> None:
     look(voted)
     edit(voted, f"UPDATE vote_integrity_checks SET {column} = {NO_TEXT}")
 
@@ -46,7 +46,7 @@ def test_runs_whose_text_is_none_count_as_no_runs(voted: Memory, column: str) ->
 
 
 @pytest.mark.parametrize("nested", ["[" * 200_000, "[" * 50_000 + "]" * 50_000])
-def test_runs_that_are_nested_beyond_reading_count_as_no_runs(voted: Memory, nested: str) -> None:
+def test_too_deeply_nested_runs_do_not_count(voted: Memory, nested: str) -> None:
     look(voted)
     with voted.sql() as connection:
         connection.execute("UPDATE vote_integrity_checks SET passes = ?, findings = ?", (nested, nested))
@@ -65,7 +65,7 @@ def test_runs_that_are_nested_beyond_reading_count_as_no_runs(voted: Memory, nes
         ("DROP TABLE ledger_log", "transactions"),
     ],
 )
-def test_a_state_row_that_cannot_be_read_makes_its_log_due_and_leaves_the_other_alone(
+def test_unreadable_state_row_makes_only_its_log_due(
     voted: Memory, statement: str, log: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     other = "votes" if log == "transactions" else "transactions"
@@ -79,7 +79,7 @@ def test_a_state_row_that_cannot_be_read_makes_its_log_due_and_leaves_the_other_
 
 
 @pytest.mark.parametrize("statement", [f"UPDATE vote_log SET origin = {NO_TEXT}", "DROP TABLE vote_log"])
-def test_the_alarm_over_such_a_row_is_not_given_again_at_each_look(voted: Memory, statement: str) -> None:
+def test_state_row_alert_is_not_repeated_on_every_poll(voted: Memory, statement: str) -> None:
     edit(voted, statement)
 
     look(voted)
@@ -89,9 +89,7 @@ def test_the_alarm_over_such_a_row_is_not_given_again_at_each_look(voted: Memory
     assert first == runs(voted)
 
 
-def test_a_table_of_runs_that_is_gone_is_found_and_not_told_again_at_each_look(
-    voted: Memory, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_missing_runs_table_is_reported_once(voted: Memory, caplog: pytest.LogCaptureFixture) -> None:
     edit(voted, "DROP TABLE vote_integrity_checks")
     watch = VerificationScheduler(voted.app.context)
 
@@ -120,7 +118,7 @@ def _no_folder_above(place: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", [_no_json, _a_folder, _no_folder_above])
-def test_a_memory_that_cannot_be_read_is_written_down_and_told_once_a_pause(
+def test_unreadable_saved_state_is_recorded_and_reported_once_per_pause(
     voted: Memory, damage: Callable[[Path], None], caplog: pytest.LogCaptureFixture
 ) -> None:
     voted.call(VerifyLedger())
@@ -136,7 +134,7 @@ def test_a_memory_that_cannot_be_read_is_written_down_and_told_once_a_pause(
     assert [["UNFINISHED"]] * 2 == [run.codes for run in voted.call(ReadStatus()).verified]
 
 
-def test_what_a_worker_says_of_trying_again_is_passed_on(voted: Memory) -> None:
+def test_retry_delay_of_a_worker_is_propagated(voted: Memory) -> None:
     passing = Unavailable("locked", "try again", 1_000)
 
     again = runner.error_of(runner.error_line(passing))
@@ -145,7 +143,7 @@ def test_what_a_worker_says_of_trying_again_is_passed_on(voted: Memory) -> None:
     assert 1_000 == again.retry_after_ms
 
 
-def test_witnesses_are_asked_also_where_verifying_failed(
+def test_witnesses_are_contacted_even_if_verification_fails(
     opening: Opening, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")
@@ -173,7 +171,7 @@ def forge(memory: Memory, at: str, ok: int) -> None:
             )
 
 
-def test_a_run_by_hand_that_says_it_found_something_holds_nothing_off(voted: Memory) -> None:
+def test_claimed_manual_run_with_findings_does_not_delay_the_watch(voted: Memory) -> None:
     forge(voted, voted.clock(), 0)
 
     look(voted)
@@ -181,7 +179,7 @@ def test_a_run_by_hand_that_says_it_found_something_holds_nothing_off(voted: Mem
     assert BOTH == runs(voted)[2:]
 
 
-def test_an_alarm_is_not_repeated_by_another_process_that_looks_too(voted: Memory) -> None:
+def test_second_watching_process_does_not_repeat_an_alert(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
 
     look(voted)
@@ -191,7 +189,7 @@ def test_an_alarm_is_not_repeated_by_another_process_that_looks_too(voted: Memor
     assert [("transactions", 1, 0), ("votes", 0, 0)] == runs(voted)
 
 
-def test_a_run_by_hand_that_found_something_is_not_repeated_at_once(voted: Memory) -> None:
+def test_manual_run_with_findings_is_not_repeated_immediately(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
     voted.call(VerifyVotes())
 
@@ -207,7 +205,7 @@ def test_a_run_by_hand_that_found_something_is_not_repeated_at_once(voted: Memor
         "AFTER INSERT ON vote_integrity_checks BEGIN UPDATE vote_integrity_checks SET finished_at = ''; END",
     ],
 )
-def test_a_trigger_that_takes_the_runs_away_repeats_no_alarm_at_each_look(
+def test_trigger_that_deletes_runs_does_not_cause_repeated_alerts(
     voted: Memory, trigger: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     edit(voted, f"CREATE TRIGGER more {trigger}")
@@ -218,7 +216,7 @@ def test_a_trigger_that_takes_the_runs_away_repeats_no_alarm_at_each_look(
     assert [("transactions", "SCHEMA"), ("votes", "SCHEMA")] == alarms(caplog)
 
 
-def test_an_alarm_of_long_ago_lets_no_forged_run_count(voted: Memory) -> None:
+def test_old_alert_does_not_validate_a_forged_run(voted: Memory) -> None:
     edit(voted, "UPDATE vote_tally SET sigma_e6 = 1")
     look(voted)
     place = outside.state_path(voted.home, voted.path)
@@ -232,7 +230,7 @@ def test_an_alarm_of_long_ago_lets_no_forged_run_count(voted: Memory) -> None:
     assert ("votes", 0, 0) == runs(voted)[-1]
 
 
-def test_a_note_of_a_witness_that_was_forged_is_told_by_both(
+def test_witness_note_beyond_the_log_raises_a_rollback_alert(
     opening: Opening, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     memory = opening(witnesses=f"file:{tmp_path / 'witness'}")

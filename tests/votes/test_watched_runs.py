@@ -1,4 +1,4 @@
-"""What a process that stays believes of the runs that are written down, and what it says of one that does not end."""
+"""Which recorded runs the background watch trusts, and how it reports unfinished ones."""
 
 import asyncio
 from pathlib import Path
@@ -37,7 +37,7 @@ def forge(memory: Memory, incremental: int) -> None:
 
 
 @pytest.mark.parametrize("incremental", [0, 1])
-def test_a_run_that_left_no_mark_outside_of_the_file_is_not_believed(voted: Memory, incremental: int) -> None:
+def test_run_without_a_mark_outside_the_database_is_ignored(voted: Memory, incremental: int) -> None:
     forge(voted, incremental)
 
     look(voted)
@@ -45,7 +45,7 @@ def test_a_run_that_left_no_mark_outside_of_the_file_is_not_believed(voted: Memo
     assert [("transactions", 1, 0), ("votes", 1, 0)] == runs(voted)[2:]
 
 
-def test_whole_runs_are_not_forged_by_the_mark_that_an_incremental_one_leaves(voted: Memory) -> None:
+def test_incremental_mark_cannot_forge_a_full_run(voted: Memory) -> None:
     look(voted)
     forge(voted, 0)
     home, database = voted.home, voted.path
@@ -61,7 +61,7 @@ def test_whole_runs_are_not_forged_by_the_mark_that_an_incremental_one_leaves(vo
     assert [("transactions", 1, 0)] == runs(voted)[4:]
 
 
-def test_a_verification_that_ends_without_a_result_is_written_down_and_told(voted: Memory) -> None:
+def test_unfinished_verification_is_recorded_and_reported(voted: Memory) -> None:
     look(voted)
     voted.clock.advance(days=2)
     before = figure("votes")
@@ -81,7 +81,7 @@ def figure(log: str) -> float:
     return metrics.VERIFICATION_FINDINGS.labels(log, "UNFINISHED").value
 
 
-def test_a_worker_without_a_result_is_an_error_of_ours(voted: Memory, tmp_path: Path) -> None:
+def test_worker_without_a_result_raises_a_cortex_error(voted: Memory, tmp_path: Path) -> None:
     task = run.build_task(voted.app.context, VoteTask, incremental=False)
 
     with pytest.raises(Internal, match="without a result"):
