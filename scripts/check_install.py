@@ -1,7 +1,7 @@
-"""Try each part of an installed Cortex in a temporary home: `python scripts/check_install.py cortex`.
+"""A smoke test of an installed Cortex in a temporary home: `python scripts/check_install.py cortex`.
 
-The arguments are the command that starts Cortex. Only the standard library is needed, and nothing is downloaded. Search
-by meaning is tried if CORTEX_EMBEDDER_FOLDER names the folder of the models. Any Python warning is a failure.
+The arguments are the command that starts Cortex. The script needs only the standard library and downloads nothing. It
+tests semantic search if CORTEX_EMBEDDER_FOLDER points to the models. Any Python warning is a failure.
 """
 
 import json
@@ -19,12 +19,12 @@ from typing import Any
 
 FACT = "Invoices go out on the 3rd"
 SECONDS_MAX = 600
-# One for each grammar, since each is a compiled package of its own.
+# One suffix per grammar, because each grammar is a separate compiled package.
 SUFFIXES = "py ts tsx js go java rs c cpp cs kt rb php sh sql html css md json yaml toml"
 
 
 class Trial:
-    """Runs the command in a project folder, with a home of its own."""
+    """A runner for Cortex commands in a temporary project and home folder."""
 
     def __init__(self, command: list[str], folder: Path) -> None:
         self.command = command
@@ -103,8 +103,8 @@ def check_mcp(trial: Trial) -> None:
         ]:
             print(json.dumps({"jsonrpc": "2.0", **message}), file=server.stdin, flush=True)
             if expected:
-                answer = server.stdout.readline()
-                assert expected in answer, answer
+                response = server.stdout.readline()
+                assert expected in response, response
         server.communicate()
 
 
@@ -149,7 +149,7 @@ def check_merge(trial: Trial) -> None:
 def main() -> None:
     if not sys.argv[1:]:
         sys.exit(__doc__)
-    # The code worker ends when its folder is gone. Until then Windows refuses to delete its open files.
+    # The code worker exits when its folder is deleted. Until then, Windows refuses to delete its open files.
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         trial = Trial(sys.argv[1:], Path(folder))
         for check in (check_memory, check_backup, check_mcp, check_node, check_code, check_merge):

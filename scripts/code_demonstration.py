@@ -1,4 +1,4 @@
-"""A clone of this repository with three agents at work in it, for the pictures of the code pages."""
+"""A clone of this repository with three working agents, for the screenshots of the code pages."""
 
 import subprocess
 from contextlib import chdir
@@ -9,7 +9,7 @@ import cortex
 PLURALS = "src/cortex/base/plurals.py"
 UNIT = "src/cortex/ops/invoke.py:validate"
 
-# By session: its agent, its purpose, and the texts that it replaces in files.
+# Each work session's agent, purpose and text replacements.
 SESSIONS = {
     "zero-counts": (
         "codex",
@@ -30,7 +30,7 @@ SESSIONS = {
 
 
 def furnish_workspace(home: Path) -> None:
-    """Make the workspace `cortex`, with sessions that collide, a conflict, a lock and a stale fact."""
+    """Create the workspace `cortex` with overlapping sessions, a conflict, a lock and a stale fact."""
     root = home / "cortex"
     subprocess.run(["git", "clone", "-q", str(Path(__file__).parent.parent), str(root)], check=True)
     subprocess.run(["git", "checkout", "-qB", "main"], cwd=root, check=True)

@@ -26,7 +26,7 @@ Call = tuple[str, str]
 
 
 def read_report(folder: Path) -> tuple[dict[str, str], set[Call]]:
-    """The module name of each checked file, and all calls."""
+    """Return the module name of each checked file, and all calls."""
     modules, calls = {}, set()
     for file in folder.iterdir():
         facts = {
@@ -50,7 +50,7 @@ def name_units(tree: MemoryTree, modules: dict[str, str], kinds: set[str]) -> di
 
 
 def find_calls(tree: MemoryTree, callers: dict[UnitId, str], callees: dict[UnitId, str]) -> Iterator[tuple[Call, bool]]:
-    """The certain calls, each with whether its line spells the callee or an alias under which the file imports it."""
+    """Yield each certain call, and whether its line contains the callee's name or import alias."""
     resolver = Resolver(tree)
     for path in sorted({unit.path for unit in callers}):
         text = tree.contents[path].decode(errors="replace")
@@ -69,7 +69,7 @@ def find_calls(tree: MemoryTree, callers: dict[UnitId, str], callees: dict[UnitI
 
 
 def list_graph_calls(tree: MemoryTree, callers: dict[UnitId, str], callees: dict[UnitId, str]) -> set[Call]:
-    """The edges of the call graph, by pyrefly's names."""
+    """Return the edges of Cortex's call graph, using pyrefly's names."""
     resolver = Resolver(tree)
     sources, targets = ({resolver.qualified_name(unit): names[unit] for unit in names} for names in (callers, callees))
     return {

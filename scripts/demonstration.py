@@ -1,4 +1,4 @@
-"""A memory to show: half a year of a small company whose agents remember, vote and change their minds."""
+"""Demo data: six months of a small company whose agents store facts, vote and revise them."""
 
 import dataclasses
 import json
@@ -19,8 +19,8 @@ STORY = json.loads((Path(__file__).parent / "demonstration.json").read_text())
 PROJECT = "harbor/api"
 
 
-class Past:
-    """The wall clock of the memory while it is made."""
+class FakeClock:
+    """A clock that can be set to the past while the demo data is created."""
 
     def __init__(self) -> None:
         self.start = times.parse(times.now())
@@ -29,43 +29,42 @@ class Past:
     def __call__(self) -> str:
         return self.at
 
-    def ago(self, days: float) -> None:
-        """Let it be so many days ago."""
+    def set_days_ago(self, days: float) -> None:
         self.at = times.canonical(self.start - timedelta(days=days))
 
 
 async def furnish(app: App) -> dict[str, str]:
-    """Fill an empty memory. Returns the ids of its facts by their texts."""
-    clock = Past()
+    """Fill an empty database. Return the id of each fact by its text."""
+    clock = FakeClock()
     app = App(dataclasses.replace(app.context, clock=clock))
-    clock.ago(180)
+    clock.set_days_ago(180)
     await app.call(InitNode())
     for name, trust in STORY["agents"].items():
         await app.call(AddAgent(name=name, trust=trust))
-    made: dict[str, str] = {}
-    for told in STORY["facts"]:
-        clock.ago(told["days_ago"])
-        if "relation" in told:
-            subject, predicate, thing = told["relation"]
-            await app.call(RelateEntities(subject=subject, predicate=predicate, object=thing, project=PROJECT))
+    fact_ids: dict[str, str] = {}
+    for fact in STORY["facts"]:
+        clock.set_days_ago(fact["days_ago"])
+        if "relation" in fact:
+            subject, predicate, target = fact["relation"]
+            await app.call(RelateEntities(subject=subject, predicate=predicate, object=target, project=PROJECT))
         else:
-            made[told["content"]] = await _remember(app, clock, told)
-    clock.ago(1)
-    text = next(text for text in made if "20%" in text)
-    await _as(app, "codex").call(ReviseFact(id=made[text], content=text.replace("20%", "50%")))
+            fact_ids[fact["content"]] = await _store_with_votes(app, clock, fact)
+    clock.set_days_ago(1)
+    text = next(text for text in fact_ids if "20%" in text)
+    await _act_as(app, "codex").call(ReviseFact(id=fact_ids[text], content=text.replace("20%", "50%")))
     await app.call(MakeCheckpoint())
-    return made
+    return fact_ids
 
 
-async def _remember(app: App, clock: Past, told: dict[str, Any]) -> str:
+async def _store_with_votes(app: App, clock: FakeClock, fact: dict[str, Any]) -> str:
     names = ("content", "project", "type", "key", "tags")
-    stored = await _as(app, told["author"]).call(StoreFact(**{name: told[name] for name in names}))
-    voters = [(agent, 1) for agent in told["for"]] + [(agent, -1) for agent in told["against"]]
-    for place, (agent, vote) in enumerate(voters):
-        clock.ago(told["days_ago"] - 0.2 - place / 10)
+    stored = await _act_as(app, fact["author"]).call(StoreFact(**{name: fact[name] for name in names}))
+    voters = [(agent, 1) for agent in fact["for"]] + [(agent, -1) for agent in fact["against"]]
+    for index, (agent, vote) in enumerate(voters):
+        clock.set_days_ago(fact["days_ago"] - 0.2 - index / 10)
         await app.call(CastVote(id=stored.id, vote=vote, agent=agent, reason=STORY["reasons"][agent]))
     return stored.id
 
 
-def _as(app: App, actor: str) -> App:
+def _act_as(app: App, actor: str) -> App:
     return App(dataclasses.replace(app.context, caller=dataclasses.replace(app.context.caller, actor=actor)))

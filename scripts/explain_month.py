@@ -20,7 +20,7 @@ from cortex.errors import CortexError
 
 
 def explain_question(question: JudgedQuestion, story: Story, *, verbose: bool) -> Iterator[str]:
-    """The result, the versions of the subject, and the lines that were shown with their labels."""
+    """Yield the question's result, the versions of its subject, and the labelled lines that the agent was shown."""
     alone = f"; outdated alone: {', '.join(question.outdated_alone)}" if question.outdated_alone else ""
     yield f"\n{question.result.upper()} ({question.subject}{alone}): {question.prompt}"
     for store in story.list_stores():
@@ -45,12 +45,14 @@ def main() -> int:
     if not (folder / records.PLAYED).exists():
         story = read_story(options.story or suite.STORIES / "development.json")
         if (folder / records.ORDER).exists():
-            shutil.rmtree(folder)  # an interrupted month
+            shutil.rmtree(folder)  # left by an interrupted run
         options.folder.mkdir(parents=True, exist_ok=True)
         suite.play_story(records.PlayOrder(story=story, agent=options.agent or "noisy"), folder)
     order = records.read_order(folder)
     if options.agent not in {None, order.agent} or (options.story and read_story(options.story) != order.story):
-        parser.error(f"{options.folder} holds {order.story.name} with the {order.agent} agent; use another folder")
+        parser.error(
+            f"{options.folder} already contains {order.story.name} with the {order.agent} agent; use another folder"
+        )
     score, questions = suite.ask_questions(folder)
     for question in questions:
         if options.all or question.result != "right" or question.outdated_alone:

@@ -23,9 +23,9 @@ from cortex.retrieval.embed.local import LocalEmbedder
 
 EXAMPLES = Path(__file__).with_name("update_examples")
 TARGET = Path(signals.__file__).with_name("weights.py")
-# Each project is played in so many random orders.
+# The number of random orders in which each project's texts are replayed.
 ORDERS = 6
-# The likeness below which two facts are never linked, and the log-odds from which they are.
+# FLOORS is the minimum similarity for linking two facts, and SCORES_MIN the minimum log-odds.
 FLOORS = {model_files.ENGLISH.version: 0.2, model_files.MULTILINGUAL.version: 0.25, "words": 0.1}
 SCORES_MIN = {model_files.ENGLISH.version: -2.6, model_files.MULTILINGUAL.version: -2.6, "words": -2.2}
 
@@ -48,7 +48,7 @@ class LinkWeights(NamedTuple):
 
 
 class Example(NamedTuple):
-    """A text, the line that it is on, and whether it updates the one before it there."""
+    """A text, the number of its line in the examples file, and whether it updates the previous text on that line."""
 
     text: str
     subject: int
@@ -56,7 +56,7 @@ class Example(NamedTuple):
 
 
 class Pair(NamedTuple):
-    """The signals of a text and one of its candidates."""
+    """The signals for a new text and one earlier text that it might update."""
 
     project: int
     order: int
@@ -66,7 +66,7 @@ class Pair(NamedTuple):
 
 
 def read_projects() -> list[list[list[Example]]]:
-    """For each project and subject, the texts in their order."""
+    """Return the example texts, grouped by project and subject."""
     projects: list[list[list[Example]]] = []
     for number, line in enumerate(read_lines("projects.txt")):
         if line.startswith("="):
@@ -78,39 +78,41 @@ def read_projects() -> list[list[list[Example]]]:
 
 
 def read_lines(name: str) -> list[str]:
-    """The lines of a file of examples, without comments."""
+    """Return the lines of an examples file, without comments."""
     return [line for line in (EXAMPLES / name).read_text(encoding="utf-8").splitlines() if not line.startswith("#")]
 
 
-def play(project: list[list[Example]], order: int) -> list[Example]:
-    """The texts of a project in a random order that keeps the order within each subject."""
+def shuffle_project(project: list[list[Example]], order: int) -> list[Example]:
+    """Shuffle a project's texts, preserving the order within each subject."""
     source = random.Random(order)
     dated = [pair for texts in project for pair in zip(sorted(source.random() for _ in texts), texts, strict=True)]
     return [example for _, example in sorted(dated)]
 
 
 def list_pairs(projects: list[list[list[Example]]], vectors: dict[str, Any] | None, floor: float) -> Iterator[Pair]:
-    """Each text with its nearest earlier ones. Other wordings of a fact are neither right nor wrong."""
-    said = {one.text: Wording(one.text) for project in projects for texts in project for one in texts}
+    """Pair each text with its most similar earlier texts. Skip rewordings of a fact, which are neither right nor wrong."""
+    wordings = {one.text: Wording(one.text) for project in projects for texts in project for one in texts}
 
     def compare(new: str, old: str) -> float:
-        return float(vectors[new] @ vectors[old]) if vectors else wording.measure_likeness(said[new], said[old])
+        return float(vectors[new] @ vectors[old]) if vectors else wording.measure_likeness(wordings[new], wordings[old])
 
     for number, project in enumerate(projects):
         for order in range(ORDERS):
-            played = play(project, order)
-            for place, new in enumerate(played):
-                near = sorted(((compare(new.text, old.text), old) for old in played[:place]), reverse=True)
+            shuffled = shuffle_project(project, order)
+            for index, new in enumerate(shuffled):
+                near = sorted(((compare(new.text, old.text), old) for old in shuffled[:index]), reverse=True)
                 near = [(likeness, old) for likeness, old in near[: signals.CANDIDATES] if likeness >= floor]
                 for likeness, old in near:
                     if new.is_update or old.subject != new.subject:
-                        rivals = [(said[other.text], each) for each, other in near if other is not old]
-                        values = signals.read_link_signals(said[new.text], said[old.text], likeness, rivals, floor)
+                        rivals = [(wordings[other.text], each) for each, other in near if other is not old]
+                        values = signals.read_link_signals(
+                            wordings[new.text], wordings[old.text], likeness, rivals, floor
+                        )
                         yield Pair(number, order, new, old.subject == new.subject, values)
 
 
 def fit(rows: Any, labels: Any, penalties: Any) -> Any:
-    """The weights of a logistic regression with a ridge penalty, by Newton's method."""
+    """Fit a logistic regression with a ridge penalty by Newton's method, and return its weights."""
     weights = np.zeros(rows.shape[1])
     for _ in range(25):
         odds = 1 / (1 + np.exp(-rows @ weights))
@@ -120,25 +122,27 @@ def fit(rows: Any, labels: Any, penalties: Any) -> Any:
 
 
 def fit_links(projects: list[list[list[Example]]], name: str, vectors: dict[str, Any] | None) -> str:
-    """The line of weights.py for one way to compare."""
+    """Fit the link weights for one embedder, and return their entry for weights.py."""
     pairs = list(list_pairs(projects, vectors, FLOORS[name]))
     rows, labels = np.array([pair.values for pair in pairs], float), np.array([pair.is_right for pair in pairs])
     penalties = ORDERS * np.array([0.001, 0.02, 0.02, 0.02, 1, 1, 1, 0.2, 1, 1, 0.3, 0.3])
     scores = np.zeros(len(pairs))
     for number in range(len(projects)):
-        own = np.array([pair.project == number for pair in pairs])
-        scores[own] = rows[own] @ fit(rows[~own], labels[~own], penalties)
+        held_out = np.array([pair.project == number for pair in pairs])
+        scores[held_out] = rows[held_out] @ fit(rows[~held_out], labels[~held_out], penalties)
     texts = [one for project in projects for subject in project for one in subject]
     linked = [pair for pair, score in zip(pairs, scores, strict=True) if score >= SCORES_MIN[name]]
-    found = len({(pair.order, pair.new) for pair in linked if pair.is_right}) / ORDERS
+    true_links = len({(pair.order, pair.new) for pair in linked if pair.is_right}) / ORDERS
     false = sum(not pair.is_right for pair in linked) / ORDERS / len(texts)
-    print(f"{name}: {found:.0f} of {sum(one.is_update for one in texts)} updates, {100 * false:.0f} false links in 100")
+    print(
+        f"{name}: {true_links:.0f} of {sum(one.is_update for one in texts)} updates, {100 * false:.0f} false links in 100"
+    )
     weights = tuple(fit(rows, labels, penalties).round(1).tolist())
     return f'    "{name}": LinkWeights(\n        {FLOORS[name]}, {SCORES_MIN[name]}, {weights}\n    ),\n'
 
 
 def fit_status(lasting: list[str], model: LocalEmbedder) -> str:
-    """The lines of weights.py for the score of status."""
+    """Fit the weights that detect temporary status notes, and return their lines for weights.py."""
     passing = [text for line in read_lines("status.txt") for text in line.split(" | ")]
     texts, count = passing + lasting, len(signals.STATUS_SIGNALS)
     rows = np.hstack([np.array([signals.read_status_signals(text) for text in texts], float), model.embed(texts)])
@@ -155,7 +159,6 @@ def fit_status(lasting: list[str], model: LocalEmbedder) -> str:
 
 
 def main() -> None:
-    """Write weights.py."""
     projects = read_projects()
     texts = [one.text for project in projects for subject in project for one in subject]
     folder = settings.load().embedder_folder

@@ -1,7 +1,7 @@
-"""Anchor facts in a Python repository, follow them through its next commits, and compare with an independent oracle.
+"""Anchor facts in a Python repository, follow them through later commits, and compare with an independent oracle.
 
-The oracle uses Python's `ast` and git's rename detection, and follows each unit from one commit to the next. Cortex
-has the cited version, the current tree and git's history.
+The oracle uses Python's `ast` and git's rename detection to follow each symbol from one commit to the next. Cortex sees
+only the cited version, the current tree and git's history.
 """
 
 import argparse
@@ -27,7 +27,7 @@ import cortex
 from cortex.base.anchors import Anchor
 
 RENAME_SIMILARITY_MIN = 0.6
-# Short methods of unrelated classes look alike, so a new name in another file needs more.
+# Short methods of unrelated classes look alike, so a rename into another file needs a higher similarity.
 DISTANT_SIMILARITY_MIN = 0.8
 COMMON_WORDS = {"def", "class", "self", "return"}
 
@@ -42,12 +42,12 @@ class Version(NamedTuple):
     body: tuple[str, ...]
 
 
-def git(*words: str) -> str:
+def run_git(*words: str) -> str:
     return subprocess.check_output(["git", *words], text=True, errors="replace")
 
 
 def walk_units(node: ast.AST, lines: list[str], prefix: str = "") -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Functions, classes and methods, each with its lines: without its name, its indentation and blank lines."""
+    """Yield each function, class and method with its lines, stripped of its name, indentation and blank lines."""
     for child in ast.iter_child_nodes(node):
         if isinstance(child, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
             first = min(part.lineno for part in (child, *child.decorator_list))
@@ -75,29 +75,31 @@ def list_words(body: tuple[str, ...]) -> list[str]:
 
 
 def find_successor(old: Version, added: list[Version], renamed: dict[str, str]) -> Place | None:
-    """Among the units that one commit added: the same name, or else mostly the same words in the same order."""
+    """Find the old symbol among those that a commit added: by name, or else by the similarity of their words."""
 
     def compare(new: Version) -> float:
         is_near = new.place.path == renamed.get(old.place.path)
-        least = 0 if namesakes else RENAME_SIMILARITY_MIN if is_near else DISTANT_SIMILARITY_MIN
+        threshold = 0 if same_name else RENAME_SIMILARITY_MIN if is_near else DISTANT_SIMILARITY_MIN
         matcher.set_seq1(list_words(new.body))
-        return ratio if matcher.quick_ratio() >= least and (ratio := matcher.ratio()) >= least else 0
+        return ratio if matcher.quick_ratio() >= threshold and (ratio := matcher.ratio()) >= threshold else 0
 
     matcher = difflib.SequenceMatcher(None, [], list_words(old.body))
-    namesakes = [new for new in added if new.place.name == old.place.name]
-    in_renamed_file = [new for new in namesakes if new.place.path == renamed.get(old.place.path)]
-    best = max(in_renamed_file or namesakes or added, key=compare, default=None)
-    return best.place if best and (namesakes or compare(best)) else None
+    same_name = [new for new in added if new.place.name == old.place.name]
+    in_renamed_file = [new for new in same_name if new.place.path == renamed.get(old.place.path)]
+    best = max(in_renamed_file or same_name or added, key=compare, default=None)
+    return best.place if best and (same_name or compare(best)) else None
 
 
 def trace_units(commits: list[str]) -> list[dict[Place, Version]]:
-    """For each commit, what has become of the units of the first."""
-    git("checkout", "-qf", commits[0])
-    units = read_units(git("ls-files", "*.py").splitlines())
+    """For each commit, map the symbols of the first commit to their current versions."""
+    run_git("checkout", "-qf", commits[0])
+    units = read_units(run_git("ls-files", "*.py").splitlines())
     states = [{place: Version(place, bodies[0]) for place, bodies in units.items() if len(bodies) == 1}]
     for before, after in pairwise(commits):
-        git("checkout", "-qf", after)
-        rows = [row.split("\t")[1:] for row in git("diff", "-M", "--name-status", before, after, "*.py").splitlines()]
+        run_git("checkout", "-qf", after)
+        rows = [
+            row.split("\t")[1:] for row in run_git("diff", "-M", "--name-status", before, after, "*.py").splitlines()
+        ]
         paths, renamed = {path for row in rows for path in row}, {row[0]: row[-1] for row in rows}
         changed = read_units(sorted(paths))
         added = [Version(place, bodies[0]) for place, bodies in changed.items() if place not in units]
@@ -121,7 +123,7 @@ def classify(origin: Place, now: Version | None) -> str:
 
 
 def choose_units(states: list[dict[Place, Version]], count: int, seed: int) -> list[Place]:
-    """Up to a quarter each of units that will be renamed, moved and deleted, and the rest at random."""
+    """Sample symbols: up to a quarter each that will be renamed, moved or deleted, and the rest at random."""
     places = random.Random(seed).sample(sorted(states[0]), len(states[0]))
     chosen = []
     for fate in ("renamed", "moved", "deleted"):
@@ -129,7 +131,7 @@ def choose_units(states: list[dict[Place, Version]], count: int, seed: int) -> l
     return list(dict.fromkeys([*chosen, *places]))[:count]
 
 
-def judge(first: Version, now: Version | None, anchor: Anchor) -> dict[str, bool]:
+def judge_anchor(first: Version, now: Version | None, anchor: Anchor) -> dict[str, bool]:
     is_located = anchor.state != "unchecked" and (now and now.place) == (
         None if anchor.state == "gone" else (anchor.path, anchor.name)
     )
@@ -140,9 +142,9 @@ def judge(first: Version, now: Version | None, anchor: Anchor) -> dict[str, bool
     return verdicts
 
 
-def follow(database: Path, commits: list[str], options: argparse.Namespace) -> None:
+def follow_anchors(database: Path, commits: list[str], options: argparse.Namespace) -> None:
     states = trace_units(commits)
-    git("checkout", "-qf", commits[0])
+    run_git("checkout", "-qf", commits[0])
     checks: Counter[tuple[str, bool]] = Counter()
     facts: dict[str, dict[Place, bool]] = {}
     seconds = []
@@ -150,40 +152,42 @@ def follow(database: Path, commits: list[str], options: argparse.Namespace) -> N
         places = choose_units(states, options.facts, options.seed)
         origins = {memory.store(f"Note {n}", at=[":".join(place)]).id: place for n, place in enumerate(places)}
         for commit, state in list(zip(commits, states, strict=True))[options.every :: options.every]:
-            git("checkout", "-qf", commit)
+            run_git("checkout", "-qf", commit)
             start = time.process_time()
-            answer = memory.code_facts(limit=options.facts)
+            result = memory.code_facts(limit=options.facts)
             seconds.append(time.process_time() - start)
-            for fact in answer.facts:
+            for fact in result.facts:
                 origin = origins[fact.id]
-                # A variable of the same name is cited along with the definition, which is longer.
+                # An anchor also cites a variable of the same name. The definition is the longer of the two.
                 anchor = max(fact.anchors, key=lambda one: (one.end_line or 0) - (one.line or 0))
-                for claim, holds in judge(states[0][origin], now := state.get(origin), anchor).items():
+                for claim, holds in judge_anchor(states[0][origin], now := state.get(origin), anchor).items():
                     checks[claim, holds] += 1
                     if facts.setdefault(claim, {}).setdefault(origin, True) and not holds:
                         facts[claim][origin] = False
                         print(f"{commit[:8]} {claim}: {anchor.describe()}; oracle: {now and ':'.join(now.place)}")
-    for claim, held in sorted(facts.items()):
+    for claim, outcomes in sorted(facts.items()):
         total = checks[claim, True] + checks[claim, False]
-        print(f"{claim}: {sum(held.values())} of {len(held)} facts always, {checks[claim, True]} of {total} checks")
-    print(f"{len(seconds)} rounds; processor seconds: median {statistics.median(seconds):.2f}, most {max(seconds):.2f}")
+        print(
+            f"{claim}: {sum(outcomes.values())} of {len(outcomes)} facts always, {checks[claim, True]} of {total} checks"
+        )
+    print(f"{len(seconds)} rounds; CPU seconds: median {statistics.median(seconds):.2f}, max {max(seconds):.2f}")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("repository", help="it is cloned, and not changed")
+    parser.add_argument("repository", help="the repository to clone; it is not changed")
     parser.add_argument("start", help="the commit at which the facts are stored")
     for name, default in (("commits", 200), ("facts", 100), ("every", 1), ("seed", 0)):
         parser.add_argument(f"--{name}", type=int, default=default)
     options = parser.parse_args()
-    warnings.simplefilter("ignore")  # about escapes in old source
+    warnings.simplefilter("ignore")  # old source code triggers warnings about invalid escapes
     with tempfile.TemporaryDirectory() as folder:
         os.environ["CORTEX_HOME"] = folder
-        git("clone", "-q", "--shared", "--no-checkout", options.repository, f"{folder}/repository")
+        run_git("clone", "-q", "--shared", "--no-checkout", options.repository, f"{folder}/repository")
         with chdir(f"{folder}/repository"):
-            start = git("rev-parse", options.start).strip()
-            later = git("rev-list", "--first-parent", "--reverse", f"{start}..HEAD").split()
-            follow(Path(folder, "memory.db"), [start, *later[: options.commits]], options)
+            start = run_git("rev-parse", options.start).strip()
+            later = run_git("rev-list", "--first-parent", "--reverse", f"{start}..HEAD").split()
+            follow_anchors(Path(folder, "memory.db"), [start, *later[: options.commits]], options)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""Write cli/command_table.py, cli/help.txt and mcp/tool_table.py, with which a command or tool loads no others.
+"""Write cli/command_table.py, cli/help.txt and mcp/tool_table.py, which let a command or tool load only its module.
 
-After adding, moving or describing one run `make lists`; `--check` only compares.
+Run `make lists` after adding, moving or rewording a command or tool. With `--check`, only compare.
 """
 
 import json
@@ -65,7 +65,7 @@ def render_table() -> str:
         for operation in load_operations()
         for line in operation.cli
     ]
-    assert len({words for words, _ in rows}) == len(rows), "a command line belongs to one command"
+    assert len({words for words, _ in rows}) == len(rows), "two commands have the same name"
     return TABLE_HEAD + "".join(f"    {words}: {module},\n" for words, module in rows) + "}\n"
 
 

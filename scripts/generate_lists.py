@@ -1,6 +1,6 @@
-"""Writes src/cortex/mcp/lists.json: what the MCP server has, as the SDK's server lists it. A test holds the two equal.
+"""Write src/cortex/mcp/lists.json: the MCP server's tools, prompts and resources, as the SDK lists them.
 
-After changing an operation, a prompt or a resource run `make lists`; `--check` only compares.
+Run `make lists` after changing an operation, a prompt or a resource. With `--check`, only compare.
 """
 
 import asyncio
@@ -26,22 +26,22 @@ HELLO = {
 
 
 def main() -> int:
-    made = render(asyncio.run(listed()))
+    text = render(asyncio.run(fetch_lists()))
     if "--check" in sys.argv[1:]:
-        current = lists.LISTS.exists() and lists.LISTS.read_text() == made
-        print("lists.json is current" if current else "lists.json is old: run scripts/generate_lists.py")
+        current = lists.LISTS.exists() and lists.LISTS.read_text() == text
+        print("lists.json is current" if current else "lists.json is out of date: run `make lists`")
         return 0 if current else 1
-    lists.LISTS.write_text(made)
+    lists.LISTS.write_text(text)
     return 0
 
 
-async def listed() -> dict[str, Any]:
-    """What the SDK's server answers to each method, with all tools there are."""
-    answers: dict[object, Any] = {}
+async def fetch_lists() -> dict[str, Any]:
+    """Return the SDK server's result for each list method, with all tools enabled."""
+    results: dict[object, Any] = {}
 
     async def deliver(item: SessionMessage) -> None:
-        answer = json.loads(jsonrpc.encode(item.message))
-        answers[answer["id"]] = answer["result"]
+        response = json.loads(jsonrpc.encode(item.message))
+        results[response["id"]] = response["result"]
 
     everything = structs.replace(
         settings.load(environ={}), mcp_tools=("all",), mcp_tool_names="underscore", mcp_structured="on"
@@ -56,19 +56,23 @@ async def listed() -> dict[str, Any]:
     await channel.drained()
     channel.close()
     await serving
-    return {method: answers[method] for method in lists.METHODS}
+    return {method: results[method] for method in lists.METHODS}
 
 
-def render(answers: dict[str, Any]) -> str:
-    """The text of lists.json, a tool on each line with the preset that it belongs to."""
+def render(results: dict[str, Any]) -> str:
+    """Return the text of lists.json, with one tool and its preset per line."""
     presets = {operation.tool_name: operation.mcp.preset for operation in OPERATIONS if operation.mcp is not None}
-    tools = [{"preset": presets[tool["name"]], "tool": tool} for tool in answers[lists.TOOLS]["tools"]]
-    lines = ",\n".join(plain(tool) for tool in tools)
-    rest = "".join(f",\n{plain(name)}:{plain(answers[name])}" for name in lists.METHODS if name != lists.TOOLS)
-    return f"{{{plain(lists.TOOLS)}:[\n{lines}\n]{rest}}}\n"
+    tools = [{"preset": presets[tool["name"]], "tool": tool} for tool in results[lists.TOOLS]["tools"]]
+    lines = ",\n".join(encode_compactly(tool) for tool in tools)
+    rest = "".join(
+        f",\n{encode_compactly(name)}:{encode_compactly(results[name])}"
+        for name in lists.METHODS
+        if name != lists.TOOLS
+    )
+    return f"{{{encode_compactly(lists.TOOLS)}:[\n{lines}\n]{rest}}}\n"
 
 
-def plain(value: object) -> str:
+def encode_compactly(value: object) -> str:
     return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
 
 

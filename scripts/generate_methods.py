@@ -1,6 +1,6 @@
-"""Writes the modules that are made from the catalog: the friendly Python methods, the list of requests, and tools.
+"""Write the modules generated from the catalog: the Python API's methods, the requests, and the read-only tools.
 
-After changing an operation run `make methods`; `--check` only compares.
+Run `make methods` after changing an operation. With `--check`, only compare.
 """
 
 import ast
@@ -95,18 +95,26 @@ READING_TOOLS = frozenset({{{names}}})
 
 
 def main() -> int:
-    made = {"methods.py": methods(), "requests.py": requests(), "mcp/reading_tools.py": reading_tools()}
+    modules = {
+        "methods.py": render_methods(),
+        "requests.py": render_requests(),
+        "mcp/reading_tools.py": render_reading_tools(),
+    }
     if "--check" not in sys.argv[1:]:
-        for name, text in made.items():
+        for name, text in modules.items():
             (PACKAGE / name).write_text(text)
         return 0
-    old = [name for name, text in made.items() if normal((PACKAGE / name).read_text()) != normal(text)]
-    print(f"{', '.join(old)}: old, run `make methods`" if old else f"{', '.join(made)}: current")
-    return 1 if old else 0
+    stale = [
+        name
+        for name, text in modules.items()
+        if normalize_module((PACKAGE / name).read_text()) != normalize_module(text)
+    ]
+    print(f"{', '.join(stale)}: out of date, run `make methods`" if stale else f"{', '.join(modules)}: current")
+    return 1 if stale else 0
 
 
-def normal(text: str) -> str:
-    """A module as syntax with its imports in one order: the file is formatted after it is made."""
+def normalize_module(text: str) -> str:
+    """Return a module's syntax tree with sorted imports, because the file is formatted after it is generated."""
     tree = ast.parse(text)
     for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom):
@@ -115,92 +123,88 @@ def normal(text: str) -> str:
     return ast.dump(tree)
 
 
-def requests() -> str:
-    """The text of requests.py."""
+def render_requests() -> str:
     used: dict[str, set[str]] = {}
     code: dict[str, set[str]] = {}
     for operation in OPERATIONS:
-        for kind in structs_in(operation.request):
-            remember(used if operation in MEMORY_OPERATIONS else code, kind)
-    names = sorted({name for found in (*used.values(), *code.values()) for name in found})
+        for kind in walk_structs(operation.request):
+            record_import(used if operation in MEMORY_OPERATIONS else code, kind)
+    names = sorted({name for imported in (*used.values(), *code.values()) for name in imported})
     return REQUESTS.format(
-        imports=import_lines(used), code_imports=guarded_imports(code, used), code_modules=sorted(code), names=names
+        imports=render_imports(used),
+        code_imports=render_guarded_imports(code, used),
+        code_modules=sorted(code),
+        names=names,
     )
 
 
-def structs_in(hint: object) -> Iterator[type]:
-    """The Structs that a type is made of, itself among them."""
+def walk_structs(hint: object) -> Iterator[type]:
+    """Yield every Struct in a type, including the type itself."""
     for argument in typing.get_args(hint):
-        yield from structs_in(argument)
+        yield from walk_structs(argument)
     if isinstance(hint, type) and issubclass(hint, msgspec.Struct):
         yield hint
         for field in typing.get_type_hints(hint).values():
-            yield from structs_in(field)
+            yield from walk_structs(field)
 
 
-def reading_tools() -> str:
-    """The text of mcp/reading_tools.py."""
-    found = (each for each in OPERATIONS if each.mcp is not None and each.mcp.preset == "memory")
-    names = sorted(operation.tool_name for operation in found if operation.effect == "read")
+def render_reading_tools() -> str:
+    operations = (each for each in OPERATIONS if each.mcp is not None and each.mcp.preset == "memory")
+    names = sorted(operation.tool_name for operation in operations if operation.effect == "read")
     return READING_TOOLS.format(names=", ".join(map(repr, names)))
 
 
-def methods() -> str:
-    """The text of methods.py."""
+def render_methods() -> str:
     used: dict[str, set[str]] = {"cortex.ops.operation": {"Request"}, "cortex.ops.catalog": {"BY_NAME"}}
     code: dict[str, set[str]] = {}
-    bodies = [method(operation, used if operation in MEMORY_OPERATIONS else code) for operation in OPERATIONS]
-    return HEAD.format(imports=import_lines(used), code_imports=guarded_imports(code, used)) + "".join(bodies)
+    bodies = [render_method(operation, used if operation in MEMORY_OPERATIONS else code) for operation in OPERATIONS]
+    return HEAD.format(imports=render_imports(used), code_imports=render_guarded_imports(code, used)) + "".join(bodies)
 
 
-def guarded_imports(wanted: dict[str, set[str]], imported: dict[str, set[str]]) -> str:
-    """The imports below `if TYPE_CHECKING`."""
+def render_guarded_imports(wanted: dict[str, set[str]], imported: dict[str, set[str]]) -> str:
+    """Return the imports for the `if TYPE_CHECKING` block."""
     missing = {module: rest for module, names in wanted.items() if (rest := names - imported.get(module, set()))}
-    return textwrap.indent(import_lines(missing), "    ")
+    return textwrap.indent(render_imports(missing), "    ")
 
 
-def import_lines(used: dict[str, set[str]]) -> str:
-    """The imports of these names by module."""
+def render_imports(used: dict[str, set[str]]) -> str:
     return "\n".join(f"from {module} import {', '.join(sorted(names))}" for module, names in sorted(used.items()))
 
 
-def method(operation: Operation, used: dict[str, set[str]]) -> str:
-    """One method."""
+def render_method(operation: Operation, used: dict[str, set[str]]) -> str:
     fields = {field.name: field for field in msgspec.structs.fields(operation.request)}
-    order = positional(operation)
-    first = [parameter(operation, fields[name], used) for name in order]
-    rest = [parameter(operation, field, used) for name, field in fields.items() if name not in order]
+    order = list_positional_fields(operation)
+    first = [render_parameter(operation, fields[name], used) for name in order]
+    rest = [render_parameter(operation, field, used) for name, field in fields.items() if name not in order]
     signature = ", ".join(["self", *first, *(["*", *rest] if rest else [])])
     part = operation.returns
-    returned = plain(typing.get_type_hints(operation.response)[part] if part else operation.response, used)
+    returned = render_type(typing.get_type_hints(operation.response)[part] if part else operation.response, used)
     about = inspect.cleandoc(operation.about).splitlines()
     doc = "\n".join(f"        {line}".rstrip() for line in about).strip()
     close = '\n        """' if len(about) > 1 else '"""'
-    head = f"async def {operation.method}({signature}) -> {annotation(operation, returned)}:"
-    return f'\n    {head}\n        """{doc}{close}\n{textwrap.indent(body(operation, used), " " * 8)}\n'
+    head = f"async def {operation.method}({signature}) -> {render_annotation(operation, returned)}:"
+    return f'\n    {head}\n        """{doc}{close}\n{textwrap.indent(render_body(operation, used), " " * 8)}\n'
 
 
-def body(operation: Operation, used: dict[str, set[str]]) -> str:
-    """The statements of a method."""
+def render_body(operation: Operation, used: dict[str, set[str]]) -> str:
     if operation in MEMORY_OPERATIONS:
-        remember(used, operation.request)
-        given = "**_given(locals())" if operation.request.__struct_fields__ else ""
-        call = f"await self.call({operation.request.__name__}({given}))"
+        record_import(used, operation.request)
+        arguments = "**_given(locals())" if operation.request.__struct_fields__ else ""
+        call = f"await self.call({operation.request.__name__}({arguments}))"
         return f"return ({call}).{operation.returns}" if operation.returns else f"return {call}"
     call = f"await self.call(_make_request({operation.name!r}, locals()))"
     if operation.returns is None:
         return f"return {call}"
-    return f"response: {plain(operation.response, used)} = {call}\nreturn response.{operation.returns}"
+    return f"response: {render_type(operation.response, used)} = {call}\nreturn response.{operation.returns}"
 
 
-def annotation(operation: Operation, hint: str) -> str:
-    """A type in a signature: in quotes where it names a class that only type checkers import."""
+def render_annotation(operation: Operation, hint: str) -> str:
+    """Quote a type if it names a class that only type checkers import."""
     names_class = re.search(r"\b(?!(?:None|Literal|Time|Any)\b)[A-Z]", hint)
     return repr(hint) if names_class and operation not in MEMORY_OPERATIONS else hint
 
 
-def positional(operation: Operation) -> tuple[str, ...]:
-    """The fields that may be given without their name, in order."""
+def list_positional_fields(operation: Operation) -> tuple[str, ...]:
     if operation.positional is not None or not operation.cli:
         return operation.positional or ()
     line = operation.cli[0]
@@ -208,38 +212,36 @@ def positional(operation: Operation) -> tuple[str, ...]:
     return tuple(fields.get(place.field, place.field) for place in parse_usage(line.usage).positionals)
 
 
-def parameter(operation: Operation, field: msgspec.structs.FieldInfo, used: dict[str, set[str]]) -> str:
-    """One parameter with its type; optional ones default to None, which stands for the request's default."""
-    hint = plain(typing.get_type_hints(operation.request)[field.name], used)
+def render_parameter(operation: Operation, field: msgspec.structs.FieldInfo, used: dict[str, set[str]]) -> str:
+    """Return a typed parameter. An optional one defaults to None, which selects the request's default."""
+    hint = render_type(typing.get_type_hints(operation.request)[field.name], used)
     if field.required:
-        return f"{field.name}: {annotation(operation, hint)}"
-    return f"{field.name}: {annotation(operation, hint if hint.endswith('None') else hint + ' | None')} = None"
+        return f"{field.name}: {render_annotation(operation, hint)}"
+    return f"{field.name}: {render_annotation(operation, hint if hint.endswith('None') else hint + ' | None')} = None"
 
 
-def plain(hint: object, used: dict[str, set[str]]) -> str:
-    """A type as text."""
+def render_type(hint: object, used: dict[str, set[str]]) -> str:
     origin, arguments = typing.get_origin(hint), typing.get_args(hint)
-    origin, arguments = (list, arguments[:1]) if origin is tuple else (origin, arguments)  # callers give lists
+    origin, arguments = (list, arguments[:1]) if origin is tuple else (origin, arguments)  # callers pass lists
     if origin is typing.Annotated:
-        return plain(arguments[0], used)
+        return render_type(arguments[0], used)
     if origin is typing.Literal:
         return f"Literal[{', '.join(repr(value) for value in arguments)}]".replace("'", '"')
     if arguments and origin is not list and origin is not dict:
-        return " | ".join(plain(argument, used) for argument in arguments)
+        return " | ".join(render_type(argument, used) for argument in arguments)
     if origin in {list, dict}:
-        return f"{origin.__name__}[{', '.join(plain(argument, used) for argument in arguments)}]"
+        return f"{origin.__name__}[{', '.join(render_type(argument, used) for argument in arguments)}]"
     if hint is type(None):
         return "None"
     name = getattr(hint, "__name__", str(hint))
     if name in {"Instant", "LastInstant", "Deadline"}:
         return "Time"
     if isinstance(hint, type) and issubclass(hint, msgspec.Struct):
-        remember(used, hint)
+        record_import(used, hint)
     return name
 
 
-def remember(used: dict[str, set[str]], kind: type) -> None:
-    """Note that a type has to be imported."""
+def record_import(used: dict[str, set[str]], kind: type) -> None:
     used.setdefault(kind.__module__, set()).add(kind.__name__)
 
 

@@ -28,8 +28,8 @@ WIDTH, HEIGHT, OVERVIEW_HEIGHT = 1160, 760, 1000
 CORTEX = [sys.executable, "-m", "cortex"]
 
 
-async def make_memory(home: Path) -> dict[str, str]:
-    """A furnished memory in `home`. Returns the ids of facts by their texts."""
+async def create_demo_database(home: Path) -> dict[str, str]:
+    """Create the demo database in `home`. Return the id of each fact by its text."""
     loaded = settings.load(flags={"embedder_kind": "none"}, environ={"HOME": str(home)}, cwd=home)
     app = open_app(loaded, face="python")
     try:
@@ -54,7 +54,7 @@ def connect_clients(home: Path) -> None:
 
 @contextmanager
 def serve_dashboard(home: Path) -> Iterator[str]:
-    """Run `cortex ui` on that memory. Yields its link."""
+    """Run `cortex ui` on the demo database and yield its sign-in link."""
     command = [*CORTEX, "ui", "--no-open"]
     with subprocess.Popen(command, env=make_environment(home), stdout=subprocess.PIPE, cwd=home, text=True) as server:
         assert server.stdout is not None
@@ -64,65 +64,63 @@ def serve_dashboard(home: Path) -> Iterator[str]:
             server.terminate()
 
 
-def save(page: Page, name: str) -> None:
-    """A picture of what is seen, in few colours."""
-    taken = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
+def save_screenshot(page: Page, name: str) -> None:
+    """Save the visible page with a reduced palette, to keep the file small."""
+    image = Image.open(io.BytesIO(page.screenshot())).convert("RGB")
     path = IMAGES / f"{name}.png"
-    taken.quantize(128, method=Image.Quantize.MEDIANCUT, dither=Image.Dither.NONE).save(path, optimize=True)
+    image.quantize(128, method=Image.Quantize.MEDIANCUT, dither=Image.Dither.NONE).save(path, optimize=True)
     size = path.stat().st_size
     assert size < BYTES_MAX, f"{path} has {size} bytes"
     print(f"{path.name}: {size:,} bytes")
 
 
-def take(page: Page, url: str, facts: dict[str, str]) -> None:
-    """Every picture. The last one is of a memory that somebody edited."""
+def capture_memory_pages(page: Page, url: str, facts: dict[str, str]) -> None:
     page.set_viewport_size({"width": WIDTH, "height": OVERVIEW_HEIGHT})
-    save(page, "dashboard-overview")
+    save_screenshot(page, "dashboard-overview")
     page.set_viewport_size({"width": WIDTH, "height": HEIGHT})
     page.goto(f"{url}/review")
-    save(page, "dashboard-review")
+    save_screenshot(page, "dashboard-review")
     page.goto(f"{url}/search")
     page.get_by_role("searchbox").fill("when do invoices go out")
     page.get_by_role("slider", name="What was true on").fill(
         str(int(float(page.get_by_role("slider", name="What was true on").get_attribute("max") or 0)) - 40 * 86_400)
     )
     page.locator("#results").get_by_text("after the bank").wait_for()
-    save(page, "dashboard-search")
+    save_screenshot(page, "dashboard-search")
     fact = next(identity for text, identity in facts.items() if "last working day" in text)
     page.goto(f"{url}/facts/{fact}")
-    save(page, "dashboard-fact")
+    save_screenshot(page, "dashboard-fact")
     page.emulate_media(color_scheme="dark")
     page.goto(f"{url}/graph?project=harbor/api")
     page.locator(".picture svg").wait_for()
-    save(page, "dashboard-graph")
+    save_screenshot(page, "dashboard-graph")
     page.emulate_media(color_scheme="light")
 
 
-def take_code_pages(page: Page, url: str) -> None:
-    """The pictures of code memory."""
+def capture_code_pages(page: Page, url: str) -> None:
     for name, address in {
         "unit": f"unit?name={UNIT}",
         "sessions": "sessions",
         "merge": "merge?session=zero-counts",
     }.items():
         page.goto(f"{url}/code/cortex/{address}", timeout=120_000)
-        save(page, f"dashboard-{name}")
+        save_screenshot(page, f"dashboard-{name}")
 
 
 def main() -> None:
     home = Path(tempfile.mkdtemp())
     IMAGES.mkdir(exist_ok=True)
-    facts = asyncio.run(make_memory(home))
+    facts = asyncio.run(create_demo_database(home))
     connect_clients(home)
     with serve_dashboard(home) as link, sync_playwright() as started:
         browser = started.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
         page = browser.new_page()
         page.goto(link)
         url = page.url.removesuffix("/")
-        take(page, url, facts)
+        capture_memory_pages(page, url, facts)
         try:
             furnish_workspace(home)
-            take_code_pages(page, url)
+            capture_code_pages(page, url)
         finally:
             stop_worker(home)
         with apsw.Connection(str(home / ".cortex" / "cortex.db")) as file:
@@ -130,7 +128,7 @@ def main() -> None:
         page.goto(f"{url}/ledger")
         page.get_by_role("button", name="Verify everything").click()
         page.get_by_role("alert").wait_for()
-        save(page, "dashboard-tampered")
+        save_screenshot(page, "dashboard-tampered")
         browser.close()
     shutil.rmtree(home)
 

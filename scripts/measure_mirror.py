@@ -1,4 +1,4 @@
-"""Prints the processor time and peak memory of `cortex mirror` for a memory of N facts: measure_mirror.py N."""
+"""Print the CPU time and peak memory of `cortex mirror` for a database of N facts: measure_mirror.py N."""
 
 import os
 import sys
@@ -11,7 +11,7 @@ from cortex import settings
 
 
 def store_facts(numbers: range) -> None:
-    """Store facts with a vector and two entities each. Runs in a child, since peak memory is inherited."""
+    """Store facts with a vector and two entities each. Run this in a child, because later children inherit peak memory."""
     import asyncio
 
     from cortex.app import open_app

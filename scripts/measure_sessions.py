@@ -1,7 +1,7 @@
-"""Time the start of sessions, and questions while thousands are open: `python scripts/measure_sessions.py REPOSITORY`.
+"""Time session starts, and queries while thousands of sessions are open: `measure_sessions.py REPOSITORY`.
 
-It works on a clone, and runs the jobs as the worker does, without the socket. With `--folders N` it opens N sessions
-with folders instead; give it a small repository.
+The script works on a clone, and runs jobs as the worker does but without the socket. With `--folders N` it opens N
+sessions with folders instead of virtual ones; use a small repository for that.
 """
 
 import argparse
@@ -31,7 +31,7 @@ FOLDERS = 7
 
 
 def measure(work: Callable[[], object], times: int = 1, clock: Callable[[], float] = time.perf_counter) -> float:
-    """The median in milliseconds."""
+    """Return the median duration in milliseconds."""
     marks = [clock()]
     for _ in range(times):
         work()
@@ -40,7 +40,7 @@ def measure(work: Callable[[], object], times: int = 1, clock: Callable[[], floa
 
 
 def read_processor_time() -> float:
-    """Of this process and of the git commands that it ran."""
+    """Return the CPU time of this process and its git commands."""
     return time.process_time() + os.times().children_user + os.times().children_system
 
 
@@ -48,7 +48,7 @@ def run_git(*words: object) -> None:
     subprocess.run(["git", *map(str, words)], check=True, capture_output=True)
 
 
-def prepare_questions(run: Callable[[Job[Any]], object]) -> tuple[Job[Any], ...]:
+def prepare_queries(run: Callable[[Job[Any]], object]) -> tuple[Job[Any], ...]:
     run(StartSession(name="mine", virtual=True))
     run(WriteFile(tree="mine", path="mine.py", content="def mine():\n    return 1\n"))
     return (
@@ -59,21 +59,21 @@ def prepare_questions(run: Callable[[Job[Any]], object]) -> tuple[Job[Any], ...]
 
 
 def report_folders(run: Callable[[Job[Any]], object], count: int) -> None:
-    questions = prepare_questions(run)
+    queries = prepare_queries(run)
     for _ in range(count):
         run(StartSession())
-    times = [measure(partial(run, job), 5, read_processor_time) for job in (*questions, StartSession())]
+    times = [measure(partial(run, job), 5, read_processor_time) for job in (*queries, StartSession())]
     print(f"processor time of callers, status, hook, start with {count} folders:", times)
 
 
-def report(run: Callable[[Job[Any]], object], root: Path) -> None:
-    questions = prepare_questions(run)
-    print("callers, status, hook with 1 session:", [measure(partial(run, job), 21) for job in questions])
+def report_virtual_sessions(run: Callable[[Job[Any]], object], root: Path) -> None:
+    queries = prepare_queries(run)
+    print("callers, status, hook with 1 session:", [measure(partial(run, job), 21) for job in queries])
     print("virtual start:", measure(partial(run, StartSession(virtual=True)), OPEN_SESSIONS))
-    print(f"with {OPEN_SESSIONS} sessions:", [measure(partial(run, job), 21) for job in questions])
+    print(f"with {OPEN_SESSIONS} sessions:", [measure(partial(run, job), 21) for job in queries])
     for number in range(2, WRITING_SESSIONS + 2):
         run(WriteFile(tree=f"s{number}", path=f"new{number}.py", content=f"def new{number}():\n    pass\n"))
-    print(f"once {WRITING_SESSIONS} have written:", [measure(partial(run, job), 21) for job in questions])
+    print(f"once {WRITING_SESSIONS} have written:", [measure(partial(run, job), 21) for job in queries])
     pairs = [
         (
             measure(partial(run, StartSession())),
@@ -92,16 +92,18 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as home, closing(JobRunner(in_worker=True)) as runner:
         root, loaded = Path(home).resolve() / "clone", settings.load(environ={"HOME": home})
         run_git("clone", arguments.repository, root)
-        chosen = CodeSettings(**{name: getattr(loaded, f"code_{name}") for name in CodeSettings.__struct_fields__})
+        code_settings = CodeSettings(
+            **{name: getattr(loaded, f"code_{name}") for name in CodeSettings.__struct_fields__}
+        )
         caller = JobCaller(actor="agent", project="clone", folder=str(root), may_register=True)
 
         def run(job: Job[Any]) -> object:
-            return runner.run(job, caller, chosen, silent, lambda: False)
+            return runner.run(job, caller, code_settings, silent, lambda: False)
 
         if arguments.folders:
             report_folders(run, arguments.folders)
         else:
-            report(run, root)
+            report_virtual_sessions(run, root)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Measure what keeping versions costs and misses, in a clone of a Python repository.
+"""Measure the cost of saving file versions, and how many are missed, in a clone of a Python repository.
 
 Usage: measure_versions.py REPOSITORY [STEPS]
 """
@@ -31,7 +31,7 @@ AGENTS = 3
 EDITS_PER_AGENT = 1_000
 FILES_PER_AGENT = 150
 FORKS = 2_000
-# An hour of an agent that takes a step every ten seconds. Here the steps follow each other at the watcher's delay.
+# One hour of an agent that takes a step every ten seconds. Here the steps are only the watcher's delay apart.
 STEPS = 360
 
 
@@ -52,7 +52,7 @@ def print_times(label: str, seconds: list[float]) -> None:
 
 
 def edit_worktree(workspace: Workspace, root: Path) -> list[float]:
-    """Each edit replaces 5 lines with 15 from another file. Returns how long keeping each took."""
+    """Make edits that each replace 5 lines with 15 from another file. Return the time taken to save each version."""
     rng, tree = random.Random(root.name), workspace.tree(start=root)
     assert isinstance(tree, DiskTree)
     workspace.refresh(tree)
@@ -70,7 +70,7 @@ def edit_worktree(workspace: Workspace, root: Path) -> list[float]:
     return seconds
 
 
-def measure(repository: str, scratch: Path) -> None:
+def measure_costs(repository: str, scratch: Path) -> None:
     run_git("clone", "--shared", repository, scratch / "main")
     settings = CodeSettings(folder=scratch / "code", idle_seconds=0, memory_mb=0, file_kb=0, deadline_ms=0)
     record = registry.adopt_workspace(settings.folder, locating.locate_root(scratch / "main"), "measured")
@@ -79,7 +79,7 @@ def measure(repository: str, scratch: Path) -> None:
         for root in (scratch / f"agent-{number}" for number in range(AGENTS)):
             run_git("-C", record.root, "worktree", "add", root)
             edits += edit_worktree(workspace, root)
-        print_times("keeping an edit with its author", edits)
+        print_times("saving an edit with its author", edits)
         tree = workspace.tree()
         workspace.refresh(tree)
         size = measure_database(Path(workspace.work_db.filename))
@@ -92,7 +92,7 @@ def measure(repository: str, scratch: Path) -> None:
 
 
 def work_carelessly(main: Path, agent: int, steps: int) -> list[WrittenVersion]:
-    """Write a file, leave it for the watcher's delay, and destroy it. Cortex is neither asked nor waited for."""
+    """Repeatedly write a file, wait for the watcher's delay, and destroy the file, without ever calling Cortex."""
     rng, written = random.Random(agent), []
     tracked = rng.choices(sorted(path.relative_to(main).as_posix() for path in main.rglob("*.py")), k=2)
     root = main.with_name(f"careless-{agent}")
@@ -105,7 +105,7 @@ def work_carelessly(main: Path, agent: int, steps: int) -> list[WrittenVersion]:
         file.parent.mkdir(exist_ok=True)
         file.write_bytes(version.content)
         written.append(version)
-        time.sleep(DELAY_SECONDS)  # each version stands for exactly the promised delay
+        time.sleep(DELAY_SECONDS)  # each version exists for exactly the promised delay
         act = rng.choices(["overwrite", "delete", "git", "remove"], [8, 4, 7, 1])[0]
         if act == "overwrite":
             file.write_bytes(b"overwritten")
@@ -121,15 +121,15 @@ def work_carelessly(main: Path, agent: int, steps: int) -> list[WrittenVersion]:
 def can_restore(memory: SyncCortex, version: WrittenVersion, folder: Path) -> bool:
     root, blob = str(version.root), hash_blob(version.content, "sha1")
     with suppress(NotFound):
-        for kept in memory.vfs_history(version.path, tree=root, limit=10_000).versions:
-            if kept.blob == blob:
-                memory.vfs_restore(version.path, source=root, version=kept.version, folder=str(folder))
+        for saved in memory.vfs_history(version.path, tree=root, limit=10_000).versions:
+            if saved.blob == blob:
+                memory.vfs_restore(version.path, source=root, version=saved.version, folder=str(folder))
                 return (folder / version.path).read_bytes() == version.content
     return False
 
 
 def measure_losses(scratch: Path, steps: int) -> None:
-    """Two careless agents under a real worker's watcher."""
+    """Run two careless agents under a real worker's watcher, and count the versions that can be restored."""
     main, home = scratch / "main", scratch / "home"
     try:
         with chdir(main), cortex.open(home / "cortex.db", home=home, code_worker="on", embedder_kind="none") as memory:
@@ -141,11 +141,11 @@ def measure_losses(scratch: Path, steps: int) -> None:
     finally:
         stop_workers(home / "code")
     first, first_lost = (sum(each.is_first_in_worktree for each in versions) for versions in (written, lost))
-    print(f"versions that stood for {DELAY_SECONDS} s: {len(written) - len(lost)} of {len(written)} restored")
+    print(f"versions that existed for {DELAY_SECONDS} s: {len(written) - len(lost)} of {len(written)} restored")
     print(f"of those, written right after `git worktree add`: {first - first_lost} of {first}")
 
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:
-        measure(sys.argv[1], Path(folder).resolve())
+        measure_costs(sys.argv[1], Path(folder).resolve())
         measure_losses(Path(folder).resolve(), int(sys.argv[2]) if sys.argv[2:] else STEPS)

@@ -27,7 +27,7 @@ PAGE, README = ROOT / "docs" / "reference" / "benchmark-results.md", ROOT / "REA
 FIGURES = ROOT / "scripts" / "published_figures.json"
 SCORES = ROOT / "src" / "cortex" / "bench" / "data" / published_scores.FILE
 
-# What a row of the README says in words, by the page's names.
+# Maps each row label in the README to the name of its row on the results page.
 HEADLINES = {
     "`cortex list`, 5,000 facts": "cortex list",
     "`cortex search`, hybrid, 5,000 facts": "cortex search",
@@ -45,11 +45,11 @@ HEADLINES = {
     "callers after an edit, in a running server": "1,500 files, edit to answer: p50",
 }
 
-# The table of whole commands is for 5,000 facts. It has one row for all figures of a command.
+# The commands table is measured with 5,000 facts, and has one row for all figures of a command.
 COMMAND_FIGURE = re.compile(r"(.+), 5,000 facts, (with|without) resident: (CPU|wall|memory)")
 COMMANDS_HEADING = "| **commands** |"
 
-# By the name of a row, then by the head of a column.
+# Cell texts by row name and column heading.
 Cells = Mapping[str, Mapping[str, str]]
 # The rows of each table, by its title. The first row is the header.
 Tables = dict[str, list[list[str]]]
@@ -63,14 +63,14 @@ PAGE_HEADER = """\
 """
 
 
-def number(value: float) -> str:
-    """Three digits, or all before the point; no exponent."""
+def format_number(value: float) -> str:
+    """Format a number with three significant digits, or all integer digits, and never an exponent."""
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
-def cells_of(result: Benchmark | RetrievalSets) -> Cells:
-    """What a run says, for each row that may be published."""
-    run = {result.suite: _run(result.machine, result.started_at, result.seconds)}
+def collect_cells(result: Benchmark | RetrievalSets) -> Cells:
+    """Return a run's cells for every row that can be published."""
+    run = {result.suite: _describe_run(result.machine, result.started_at, result.seconds)}
     if isinstance(result, RetrievalSets):
         scores = {one.data: published_scores.mean_scores(one) for one in result.sets}
         return run | {
@@ -81,21 +81,23 @@ def cells_of(result: Benchmark | RetrievalSets) -> Cells:
         }
     if result.suite == "commands":
         return run | _list_command_cells(result.figures)
-    found: dict[str, dict[str, str]] = {one.name: _figure(one) for one in result.figures if one.value is not None}
+    cells: dict[str, dict[str, str]] = {
+        one.name: _format_figure(one) for one in result.figures if one.value is not None
+    }
     for peer in result.peers:
         for one in peer.figures:
-            if one.value is not None and one.name in found:
-                # The figure of Cortex beside others is that of the same run.
-                found[one.name] |= {"cortex": found[one.name]["figure"], peer.name: _figure(one)["figure"]}
-    return found | run | _describe_comparison(result)
+            if one.value is not None and one.name in cells:
+                # A comparison must show Cortex's figure from the same run as the peers' figures.
+                cells[one.name] |= {"cortex": cells[one.name]["figure"], peer.name: _format_figure(one)["figure"]}
+    return cells | run | _describe_comparison(result)
 
 
 def _describe_comparison(result: Benchmark) -> Cells:
-    """The rows that say what was compared and when. A run without peers leaves them as they are."""
+    """Return the rows with the compared versions and the date. A run without peers does not change them."""
     versions = {peer.name: peer.version for peer in result.peers if peer.version}
     if not versions:
         return {"version": {}, "date and loop of the run": {}}
-    run = _run(result.machine, result.started_at, result.seconds)
+    run = _describe_run(result.machine, result.started_at, result.seconds)
     return {
         "version": {"cortex": result.machine.cortex, **versions},
         "date and loop of the run": {"cortex": f"{run['date']}, {run['loop']}"},
@@ -110,9 +112,9 @@ def _list_command_cells(figures: list[Figure]) -> Cells:
         name, variant, measure = match.groups()
         row = cells.setdefault(f"{name}: memory" if measure == "memory" else name, {})
         if measure == "wall":
-            row[f"wall {variant}"] = _figure(figure)["figure"]
+            row[f"wall {variant}"] = _format_figure(figure)["figure"]
             continue
-        value = f"{figure.value:.1f}" if measure == "CPU" else _figure(figure)["figure"]
+        value = f"{figure.value:.1f}" if measure == "CPU" else _format_figure(figure)["figure"]
         row[variant] = f"**{value}**" if figure.verdict == "missed" else value
         row[f"target {variant}"] = "" if figure.target is None else f"{figure.target.value:g}"
     return cells
@@ -137,7 +139,7 @@ def fill_tables(tables: Tables, suite: str, cells: Cells) -> list[str]:
 def render_page(tables: Tables) -> str:
     lines = [PAGE_HEADER]
     for title, (header, *rows) in tables.items():
-        lines += [f"## {title}", "", _line(header), "|" + "---|" * len(header), *map(_line, rows), ""]
+        lines += [f"## {title}", "", _format_row(header), "|" + "---|" * len(header), *map(_format_row, rows), ""]
     return "\n".join(lines)
 
 
@@ -150,49 +152,49 @@ def render_figures(tables: Tables) -> str:
     return "{\n" + ",\n".join(members) + "\n}\n"
 
 
-def with_headlines(readme: str, page: str) -> str:
-    """The README with the figures that the page has."""
-    known = {row[0]: row[1] for row in map(_row, page.split("\n")) if len(row) == 3}
+def update_headlines(readme: str, page: str) -> str:
+    """Return the README with the figures from the results page."""
+    known = {row[0]: row[1] for row in map(_parse_row, page.split("\n")) if len(row) == 3}
     commands = page.partition(COMMANDS_HEADING)[2].partition("\n\n")[0].split("\n")[1:]
-    for name, with_resident, _, without, _, wall_with, wall_without in map(_row, commands):
+    for name, with_resident, _, without, _, wall_with, wall_without in map(_parse_row, commands):
         first, second = (cell.strip("*") for cell in (wall_with or with_resident, wall_without or without))
         known[name] = f"{first} ({second} without the resident process)" if second else first
     lines = [
-        _line([row[0], known[HEADLINES[row[0]]]]) if (row := _row(line)) and row[0] in HEADLINES else line
+        _format_row([row[0], known[HEADLINES[row[0]]]]) if (row := _parse_row(line)) and row[0] in HEADLINES else line
         for line in readme.split("\n")
     ]
     return "\n".join(lines)
 
 
 def _publish_scores(result: RetrievalSets) -> None:
-    """Write the scores that a test holds. Those of docstrings of other versions of Python stay."""
+    """Write the scores that a test checks. Scores for the docstrings of other Python versions are preserved."""
     if notes := [note for one in result.sets for note in one.notes]:
         sys.exit(f"not all modes were measured: {notes}")
     scores = published_scores.read() | {one.data: published_scores.mean_scores(one) for one in result.sets}
     SCORES.write_text(json.dumps(scores, indent=1, sort_keys=True) + "\n")
 
 
-def _figure(found: Figure) -> dict[str, str]:
-    assert found.value is not None, "only what was measured is published"
-    target = "" if found.target is None else f"{found.target.bound} {found.target.value:,g}"
-    return {"figure": f"{number(found.value)} {found.unit}".strip(), "target": target}
+def _format_figure(figure: Figure) -> dict[str, str]:
+    assert figure.value is not None, "only measured figures are published"
+    target = "" if figure.target is None else f"{figure.target.bound} {figure.target.value:,g}"
+    return {"figure": f"{format_number(figure.value)} {figure.unit}".strip(), "target": target}
 
 
-def _run(machine: Machine, started_at: str, seconds: float) -> dict[str, str]:
+def _describe_run(machine: Machine, started_at: str, seconds: float) -> dict[str, str]:
     speeds = {"loop": machine.loop.value, "sync": machine.sync.value}
     return {
         "date": started_at[:10],
         "python": machine.python,
-        "took": f"{number(seconds)} s",
-        **{name: "" if value is None else f"{number(value)} ms" for name, value in speeds.items()},
+        "took": f"{format_number(seconds)} s",
+        **{name: "" if value is None else f"{format_number(value)} ms" for name, value in speeds.items()},
     }
 
 
-def _row(line: str) -> list[str]:
+def _parse_row(line: str) -> list[str]:
     return [cell.strip() for cell in line.strip("|").split("|")] if line.startswith("|") else []
 
 
-def _line(row: list[str]) -> str:
+def _format_row(row: list[str]) -> str:
     return "|" + "".join(f" {cell} |" if cell else " |" for cell in row)
 
 
@@ -204,12 +206,12 @@ def main() -> None:
         result = msgspec.json.decode(content, type=kind)
         if isinstance(result, RetrievalSets):
             _publish_scores(result)
-        for name in fill_tables(tables, result.suite, cells_of(result)):
+        for name in fill_tables(tables, result.suite, collect_cells(result)):
             print(f"{path} has no figure for: {name}", file=sys.stderr)
     page = render_page(tables)
     FIGURES.write_text(render_figures(tables))
     PAGE.write_text(page)
-    README.write_text(with_headlines(README.read_text(), page))
+    README.write_text(update_headlines(README.read_text(), page))
 
 
 if __name__ == "__main__":

@@ -33,7 +33,7 @@ class Case(NamedTuple):
 
 
 def run_git(clone: Path, *words: str) -> bytes:
-    """Git's output, which is empty for a file that the merge deleted and for parents without a common base."""
+    """Return git's output. It is empty for a file that the merge deleted, and for parents without a common base."""
     return subprocess.run(["git", "-C", clone, *words], capture_output=True, check=False).stdout
 
 
@@ -43,7 +43,7 @@ def list_modified(clone: Path, old: str, new: str) -> set[str]:
 
 
 def read_merges(clone: Path) -> Iterator[list[Case]]:
-    """For each merge of two parents with one base, the files that the parents changed differently."""
+    """For each two-parent merge with a single base, yield the files that the parents changed differently."""
     for line in run_git(clone, "rev-list", "--merges", "--max-parents=2", "--parents", "HEAD").decode().splitlines():
         commit, ours, theirs = line.split()
         bases = run_git(clone, "merge-base", "--all", ours, theirs).decode().split()
@@ -84,7 +84,7 @@ def name_outcome(case: Case, content: bytes | None) -> str:
 
 
 def check_properties(case: Case, content: bytes) -> Iterator[str]:
-    """The outcomes of swapping the sides, which may change order and layout, and of merging each side in again."""
+    """Check that swapping the sides changes only order and layout, and that merging a side again changes nothing."""
     swapped = merge_file(case.base, case.theirs, case.ours, case.path).content or b""
     yield "swapped/same" if count_tokens(swapped) == count_tokens(content) else "swapped/differs"
     for side in (case.ours, case.theirs):
@@ -114,7 +114,7 @@ def replay_clone(clone: Path, commits: int, output: Path | None, seconds: list[f
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("clones", nargs="+", type=Path)
-    parser.add_argument("--commits", type=int, default=60, help="merge commits of each clone")
+    parser.add_argument("--commits", type=int, default=60, help="the number of merge commits to replay per clone")
     parser.add_argument("--output", type=Path)
     arguments = parser.parse_args()
     total, seconds = Counter[str](), list[float]()
@@ -124,7 +124,7 @@ def main() -> None:
         total += counts
     print("all", dict(sorted(total.items())))
     if seconds:
-        print(f"processor time a file: median {statistics.median(seconds):.3f} s, longest {max(seconds):.3f} s")
+        print(f"CPU time per file: median {statistics.median(seconds):.3f} s, longest {max(seconds):.3f} s")
 
 
 if __name__ == "__main__":

@@ -10,13 +10,13 @@ from pathlib import Path
 import cortex
 from cortex.code.search.jobs import CodeHits
 
-# Each query with its right answers, as `module:function`.
+# The correct results of each query, as `module:function`.
 QUERIES: dict[str, list[str]] = json.loads(Path(__file__).with_name("code_search_queries.json").read_text())
 DEPTH = 100
 
 
 def write_modules(folder: Path, *, with_docstrings: bool) -> None:
-    """Copy the modules that the answers name, without their comments."""
+    """Copy the modules that contain the correct results, without their comments."""
     for module in {answer.partition(":")[0] for answers in QUERIES.values() for answer in answers}:
         tree = ast.parse(Path(sysconfig.get_path("stdlib"), f"{module}.py").read_bytes())
         for node in () if with_docstrings else ast.walk(tree):
@@ -27,7 +27,7 @@ def write_modules(folder: Path, *, with_docstrings: bool) -> None:
 
 
 def score_hits(hits: CodeHits, answers: list[str]) -> float:
-    """The reciprocal rank of the first right answer."""
+    """Return the reciprocal rank of the first correct result."""
     names = [f"{hit.path.removesuffix('.py')}:{hit.name}" for hit in hits.results]
     return next((1 / rank for rank, name in enumerate(names, 1) if name in answers), 0)
 

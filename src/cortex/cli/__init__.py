@@ -1,1 +1,1 @@
-"""The command line: a command for each operation, and some commands of its own."""
+"""The command line interface, with one command per operation and a few standalone commands."""

@@ -1,4 +1,4 @@
-"""Commands and groups as click knows them: global options anywhere on the line, and help in sections."""
+"""Click classes that accept global options anywhere on the command line and split the help into sections."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -9,11 +9,11 @@ import click
 from cortex.cli import terminal
 from cortex.errors import Invalid
 
-_GIVEN = "cortex.globals"
+_GLOBALS_META_KEY = "cortex.globals"
 
 _GLOBAL_OPTIONS = {
     "db": ("--db", "PATH", "The database file."),
-    "url": ("--url", "URL", "A Cortex server to use instead of a file."),
+    "url": ("--url", "URL", "The URL of a Cortex server to use instead of a local database."),
     "project": ("--project", "NAME", "The project to work in."),
     "json": ("--json", None, "Print the result as one JSON document."),
 }
@@ -21,7 +21,7 @@ _GLOBAL_OPTIONS = {
 
 @dataclass(frozen=True)
 class Globals:
-    """The global options of a line; `flags` is what they set."""
+    """The global options of a command line. `flags` holds the settings that they override."""
 
     project: str | None = None
     json: bool = False
@@ -29,52 +29,56 @@ class Globals:
 
 
 def globals_of(ctx: click.Context) -> Globals:
-    """The global options as given anywhere on the line."""
-    given: dict[str, Any] = ctx.meta.get(_GIVEN, {})
-    flags: dict[str, str] = {name: given[name] for name in ("db", "url", "project") if name in given}
-    return Globals(project=given.get("project"), json=bool(given.get("json")), flags=flags)
+    """Return the global options, wherever they appear on the command line."""
+    values: dict[str, Any] = ctx.meta.get(_GLOBALS_META_KEY, {})
+    flags: dict[str, str] = {name: values[name] for name in ("db", "url", "project") if name in values}
+    return Globals(project=values.get("project"), json=bool(values.get("json")), flags=flags)
 
 
 def global_names() -> frozenset[str]:
-    """The global options, as they are written."""
     return frozenset(option for option, _, _ in _GLOBAL_OPTIONS.values())
 
 
 def with_globals(command: click.Command) -> click.Command:
-    """The command with the global options added that it does not have."""
+    """Add the global options that the command does not define itself, and return the command."""
     taken = {name for parameter in command.params for name in parameter.opts}
-    command.params += [_global(name) for name, (option, _, _) in _GLOBAL_OPTIONS.items() if option not in taken]
+    command.params += [
+        _make_global_option(name) for name, (option, _, _) in _GLOBAL_OPTIONS.items() if option not in taken
+    ]
     return command
 
 
-class _Global(click.Option):
-    """An option that every command takes."""
+class _GlobalOption(click.Option):
+    """An option that every command accepts."""
 
 
-def _global(name: str) -> click.Option:
+def _make_global_option(name: str) -> click.Option:
     option, metavar, about = _GLOBAL_OPTIONS[name]
-    return _Global(
+    return _GlobalOption(
         [option, f"global_{name}"],
         metavar=metavar,
         is_flag=metavar is None,
         default=None,
         help=about,
         expose_value=False,
-        callback=_keep,
+        callback=_record_global_option,
         type=None if metavar is None else click.UNPROCESSED,
     )
 
 
-def _keep(ctx: click.Context, parameter: click.Parameter, value: object) -> None:
-    if value is not None and parameter.name is not None and _on_line(ctx, parameter.name):
-        given, name = ctx.meta.setdefault(_GIVEN, {}), parameter.name.removeprefix("global_")
-        if given.get(name, value) != value and not ctx.resilient_parsing:
+def _record_global_option(ctx: click.Context, parameter: click.Parameter, value: object) -> None:
+    if value is not None and parameter.name is not None and _is_explicit(ctx, parameter.name):
+        values, name = ctx.meta.setdefault(_GLOBALS_META_KEY, {}), parameter.name.removeprefix("global_")
+        if values.get(name, value) != value and not ctx.resilient_parsing:
             _warn_of_repetition(parameter)
-        given[name] = value
+        values[name] = value
 
 
 def warn_of_repeated_options(command: click.Command, ctx: click.Context, args: list[str]) -> None:
-    """Warn if an option that takes one value is given different ones. It is no error: scripts override options so."""
+    """Warn if a single-value option is repeated with different values.
+
+    This is not an error, because scripts override options that way.
+    """
     if ctx.resilient_parsing:
         return
     options = {
@@ -97,20 +101,20 @@ def warn_of_repeated_options(command: click.Command, ctx: click.Context, args: l
 
 
 def _warn_of_repetition(option: click.Parameter) -> None:
-    terminal.note([f"warning: {option.opts[0]} is given twice and takes one value: only the last is used"])
+    terminal.note([f"warning: {option.opts[0]} was passed more than once; only the last value is used"])
 
 
-def _on_line(ctx: click.Context, name: str) -> bool:
+def _is_explicit(ctx: click.Context, name: str) -> bool:
     return ctx.get_parameter_source(name) is click.core.ParameterSource.COMMANDLINE
 
 
 def explicit_options(ctx: click.Context) -> dict[str, Any]:
-    """The parameters that stand on the line; defaults are the operation's business."""
-    return {name: value for name, value in ctx.params.items() if _on_line(ctx, name)}
+    """Return only the parameters that the user passed, because the operation supplies its own defaults."""
+    return {name: value for name, value in ctx.params.items() if _is_explicit(ctx, name)}
 
 
 class CommandLine(click.Command):
-    """A command whose help tells its own options from the global ones. A `remote` one works on a node too."""
+    """A command that accepts the global options. Only a `remote` command accepts --url."""
 
     def __init__(self, *args: Any, remote: bool = False, **kwargs: Any) -> None:
         kwargs.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})
@@ -123,9 +127,8 @@ class CommandLine(click.Command):
         return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run it. Raises Invalid for a URL that it has no use for."""
         if "url" in globals_of(ctx).flags and not self._remote:
-            raise Invalid("this command works on this machine alone", "leave out --url, or run it where the node is")
+            raise Invalid("this command does not support --url", "omit --url, or run the command on the server")
         return super().invoke(ctx)
 
     def format_help_text(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -146,19 +149,19 @@ class CommandLine(click.Command):
         write_options(self, ctx, formatter)
 
     def format_places(self, formatter: click.HelpFormatter) -> None:
-        """Describe the values that stand without an option. Here there is nothing known of them."""
+        """Write the help section on positional arguments. Subclasses override this."""
 
 
 def write_options(command: click.Command, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-    """The sections of options: the command's own, then those that every command takes."""
+    """Write the command's own options and the global options as separate help sections."""
     own: list[tuple[str, str]] = []
-    everywhere: list[tuple[str, str]] = []
+    common: list[tuple[str, str]] = []
     for parameter in command.get_params(ctx):
         record = parameter.get_help_record(ctx) if isinstance(parameter, click.Option) else None
         if record is not None:
-            shared = isinstance(parameter, _Global) or "--help" in parameter.opts
-            (everywhere if shared else own).append(record)
-    for title, records in (("Options", own), ("Options of every command", everywhere)):
+            shared = isinstance(parameter, _GlobalOption) or "--help" in parameter.opts
+            (common if shared else own).append(record)
+    for title, records in (("Options", own), ("Global options", common)):
         if records:
             with formatter.section(title):
                 formatter.write_dl(records)

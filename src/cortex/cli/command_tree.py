@@ -1,4 +1,4 @@
-"""The tree of commands: what the catalog declares and the commands of the command line's own."""
+"""The command tree, built from the operation catalog and the standalone commands."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ from cortex.errors import Invalid
 if TYPE_CHECKING:
     from cortex.ops.operation import Cli, Operation
 
-# What other programs call it. Of the commands behind a word, those are offered that the group has.
+# Command names from other tools, and the Cortex commands to suggest instead if the current group has them.
 MEANT = {
     "add create insert new put remember save write": ("store", "add", "create"),
     "cat get read view": ("show",),
@@ -27,13 +27,13 @@ MEANT = {
     "find query": ("search",),
     "ls": ("list",),
 }
-# Below this, what is alike about two words is chance.
-_LIKENESS = 0.7
+# A mistyped command gets a suggestion only if the two names are at least this similar.
+_SIMILARITY_MIN = 0.7
 
 
 @dataclass(frozen=True)
 class CommandSpec:
-    """A command, made when it is needed."""
+    """A command that is imported only when it is needed."""
 
     words: tuple[str, ...]
     load: Callable[[], click.Command]
@@ -43,21 +43,21 @@ class CommandSpec:
 @cache
 def lines() -> tuple[CommandSpec, ...]:
     """Return every command, the hidden ones included, without importing any."""
-    generated = [_generated(tuple(words.split()), module) for words, module in OPERATION_COMMANDS.items()]
-    specs = (*generated, *map(_extra, EXTRAS))
-    assert len({spec.words for spec in specs}) == len(specs), "a command line belongs to one command"
+    generated = [_make_operation_spec(tuple(words.split()), module) for words, module in OPERATION_COMMANDS.items()]
+    specs = (*generated, *map(_make_extra_spec, EXTRAS))
+    assert len({spec.words for spec in specs}) == len(specs), "two commands have the same name"
     return specs
 
 
 def root() -> "Group":
-    """The command `cortex`."""
+    """Build the top-level `cortex` command."""
     group = Group("cortex", (), lines())
     version = click.version_option(__version__, prog_name="cortex", message="%(prog)s %(version)s")
     return version(group)
 
 
 def find(words: Iterable[str]) -> tuple[click.Context, click.Command]:
-    """The command that `words` lead to, with its context. Raises Invalid for one there is not."""
+    """Return the command that `words` name, with its context. Raise Invalid if there is no such command."""
     command: click.Command = root()
     context = click.Context(command, info_name="cortex", **command.context_settings)
     for word in words:
@@ -69,13 +69,13 @@ def find(words: Iterable[str]) -> tuple[click.Context, click.Command]:
 
 
 class Group(click.Group):
-    """A word that others follow; its commands are made when they are needed."""
+    """A group of subcommands, which are imported only when they are needed."""
 
-    def __init__(self, name: str, prefix: tuple[str, ...], found: tuple[CommandSpec, ...]) -> None:
+    def __init__(self, name: str, prefix: tuple[str, ...], specs: tuple[CommandSpec, ...]) -> None:
         super().__init__(name, no_args_is_help=False, context_settings={"help_option_names": ["-h", "--help"]})
         with_globals(self)
         self._prefix = prefix
-        self._lines = found
+        self._specs = specs
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         warn_of_repeated_options(self, ctx, args)
@@ -88,34 +88,36 @@ class Group(click.Group):
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         words = (*self._prefix, cmd_name)
-        below = _starting_with(words, self._lines)
-        if not below:
+        matches = _filter_by_prefix(words, self._specs)
+        if not matches:
             return None
-        if below[0].words == words:
-            assert len(below) == 1, f"{' '.join(words)!r} is a command and a group"
-            return with_globals(below[0].load())
-        return Group(cmd_name, words, below)
+        if matches[0].words == words:
+            assert len(matches) == 1, f"{' '.join(words)!r} is both a command and a group"
+            return with_globals(matches[0].load())
+        return Group(cmd_name, words, matches)
 
     def find(self, ctx: click.Context, word: str) -> click.Command:
-        """The command of that name. Raises Invalid with what was meant."""
+        """Return the named subcommand. Raise Invalid with a suggestion if it does not exist."""
         command = self.get_command(ctx, word)
         if command is None:
             import difflib  # only a mistyped command needs it
 
             from cortex.cli.help_texts import AREAS
 
-            near = self._meant(word) or difflib.get_close_matches(word, self.list_commands(ctx), 1, _LIKENESS)
-            named = " or ".join(f"`{ctx.command_path} {name}`" for name in near)
-            hint = f"did you mean {named}?" if near else f"see `{ctx.command_path} --help`"
+            suggestions = self._find_synonyms(word) or difflib.get_close_matches(
+                word, self.list_commands(ctx), 1, _SIMILARITY_MIN
+            )
+            choices = " or ".join(f"`{ctx.command_path} {name}`" for name in suggestions)
+            hint = f"did you mean {choices}?" if suggestions else f"see `{ctx.command_path} --help`"
             if not self._prefix and word in AREAS:
                 hint = f"run `cortex help {word}` to list the commands of this area"
-            raise Invalid(f"there is no command {word[:60]!r}", hint)
+            raise Invalid(f"no such command: {word[:60]!r}", hint)
         return command
 
-    def _meant(self, word: str) -> list[str]:
-        there = {" ".join(line.words[len(self._prefix) :]) for line in self._lines}
-        meant = [command for words, commands in MEANT.items() if word in words.split() for command in commands]
-        return [command for command in meant if command in there]
+    def _find_synonyms(self, word: str) -> list[str]:
+        available = {" ".join(line.words[len(self._prefix) :]) for line in self._specs}
+        synonyms = [command for words, commands in MEANT.items() if word in words.split() for command in commands]
+        return [command for command in synonyms if command in available]
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -136,7 +138,7 @@ class Group(click.Group):
         return click.Command(self.name, help=GROUPS.get(" ".join(self._prefix))).get_short_help_str(limit)
 
 
-def _starting_with(words: tuple[str, ...], commands: tuple[CommandSpec, ...]) -> tuple[CommandSpec, ...]:
+def _filter_by_prefix(words: tuple[str, ...], commands: tuple[CommandSpec, ...]) -> tuple[CommandSpec, ...]:
     return tuple(line for line in commands if line.words[: len(words)] == words)
 
 
@@ -151,13 +153,13 @@ def _load_operation(words: tuple[str, ...], module: str) -> "tuple[Operation, Cl
     raise AssertionError(f"{module} does not declare {' '.join(words)!r}: run `make lists`")
 
 
-def _generated(words: tuple[str, ...], module: str) -> CommandSpec:
+def _make_operation_spec(words: tuple[str, ...], module: str) -> CommandSpec:
     def load() -> click.Command:
         # Each command class is imported only when its command is used, to keep start-up short.
         from cortex.cli.operation_command import OperationCommand
 
         operation, line = _load_operation(words, module)
-        # What is found on this machine is no matter of the operation, which may run on another one.
+        # These commands add steps that must run on the user's machine, while the operation may run on a server.
         if operation.name == "transfer.import":
             from cortex.cli.commands.import_files import ImportCommand
 
@@ -181,14 +183,14 @@ def _generated(words: tuple[str, ...], module: str) -> CommandSpec:
             return (RemoveCommand if by_id else RemoveManyCommand)(operation, line)
         return OperationCommand(operation, line)
 
-    return CommandSpec(words, load, lambda: _summary(_load_operation(words, module)[0].about))
+    return CommandSpec(words, load, lambda: _summarize(_load_operation(words, module)[0].about))
 
 
-def _extra(extra: ExtraCommand) -> CommandSpec:
-    return CommandSpec(tuple(extra.words.split()), extra.load, lambda: _summary(extra.load().help or ""))
+def _make_extra_spec(extra: ExtraCommand) -> CommandSpec:
+    return CommandSpec(tuple(extra.words.split()), extra.load, lambda: _summarize(extra.load().help or ""))
 
 
-def _summary(text: str) -> str:
-    """The first sentence of a description."""
+def _summarize(text: str) -> str:
+    """Return the first paragraph of a description, or only its first clause if the paragraph is long."""
     first = " ".join(text.split("\n\n", maxsplit=1)[0].split())
     return first.partition(": ")[0].partition(". ")[0].removesuffix(".") if len(first) > 60 else first.removesuffix(".")

@@ -1,4 +1,4 @@
-"""`cortex completion`: the script that teaches a shell to complete our commands."""
+"""The `cortex completion` command, which prints a shell completion script."""
 
 import click
 from click.shell_completion import ShellComplete, get_completion_class
@@ -6,22 +6,22 @@ from click.shell_completion import ShellComplete, get_completion_class
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine
 
-# Set by the script in the shell; it begins with an underscore, so it is no setting.
+# The completion script sets this variable. The leading underscore keeps it from being read as a setting.
 VARIABLE = "_CORTEX_COMPLETE"
 
 
 @click.command(cls=CommandLine)
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion(shell: str) -> int:
-    """Print the completion script of a shell, to be read at its start.
+    """Print the completion script for a shell.
 
-    For bash: `source <(cortex completion bash)` in ~/.bashrc. For zsh: the same with zsh in ~/.zshrc. For fish:
-    `cortex completion fish > ~/.config/fish/completions/cortex.fish`.
+    For bash, add `source <(cortex completion bash)` to ~/.bashrc. For zsh, add `source <(cortex completion zsh)` to
+    ~/.zshrc. For fish, run `cortex completion fish > ~/.config/fish/completions/cortex.fish`.
     """
     from cortex.cli.command_tree import root
 
-    known = get_completion_class(shell)
-    assert known is not None, "click completes these shells"
-    # The subclass for bash would start bash to ask for its version; the script itself needs nothing of it.
-    terminal.say([ShellComplete.source(known(root(), {}, "cortex", VARIABLE))])
+    completion_class = get_completion_class(shell)
+    assert completion_class is not None, "click supports all three shells"
+    # Call the base class, because the bash subclass would start bash only to check its version.
+    terminal.say([ShellComplete.source(completion_class(root(), {}, "cortex", VARIABLE))])
     return 0

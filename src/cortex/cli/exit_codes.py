@@ -1,4 +1,4 @@
-"""Exit codes, and how an error is told."""
+"""Exit codes and error output."""
 
 from dataclasses import dataclass
 
@@ -17,7 +17,7 @@ UNAVAILABLE = 3  #: Cortex could not run the command or complete a check.
 INTERRUPTED = 130  #: The command was interrupted with Ctrl-C. A change that had already started is completed.
 BROKEN_PIPE = 141  #: The program that read the output closed the pipe early, as `head` does.
 
-# By kind of error; a finer kind that is not listed goes by the kind that it refines.
+# The exit code for each error kind. A subkind that is not listed uses the code of its parent kind.
 EXIT_CODES = {
     "invalid": USAGE,
     "too_large": USAGE,
@@ -34,7 +34,7 @@ EXIT_CODES = {
 
 @dataclass(frozen=True)
 class ErrorText:
-    """An error in the words that are printed."""
+    """An error as it is printed."""
 
     kind: str
     message: str
@@ -44,12 +44,11 @@ class ErrorText:
 
 
 def text_of_error(error: CortexError) -> ErrorText:
-    """What is told of an error that was raised on purpose."""
     return ErrorText(error.kind, error.message, error.hint, by_kind(EXIT_CODES, type(error)), error.retry_after_ms)
 
 
 def text_of_usage(error: click.ClickException) -> ErrorText:
-    """What is told of words that the command line does not know."""
+    """Describe an error from parsing the command line, and suggest a fix."""
     message = error.format_message().replace(MARK, "").strip().rstrip(".")
     context = error.ctx if isinstance(error, click.UsageError) else None
     hints: list[str] = []
@@ -57,51 +56,56 @@ def text_of_usage(error: click.ClickException) -> ErrorText:
         import difflib  # only a mistyped option needs it
 
         message = f"no such option: {error.option_name}"
-        # The dashes that all options share would make any two short ones look alike.
-        known = {name.lstrip("-"): name for name in _options(context)}
+        # Compare names without their leading dashes, which would make any two short options look similar.
+        known = {name.lstrip("-"): name for name in _list_option_names(context)}
         near = difflib.get_close_matches(error.option_name.lstrip("-"), known, 1)
         if near:
             hints = [f"did you mean {known[near[0]]}?"]
         elif context is not None and any(isinstance(each, click.Argument) for each in context.command.params):
-            hints = ["put -- before a text that begins with two dashes"]
+            hints = ["put -- before an argument that starts with two dashes"]
     if context is not None:
         hints.append(f"see `{context.command_path} --help`")
     return ErrorText("invalid", message[:1].lower() + message[1:], "; ".join(hints), USAGE)
 
 
 def text_of_fault(error: BaseException) -> ErrorText:
-    """What is told of a fault of ours."""
-    said = f"{type(error).__name__}: {error}".strip(": ")
-    return ErrorText("internal", said, "please report it; `PYTHONDEVMODE=1` shows where it happened", UNAVAILABLE)
+    message = f"{type(error).__name__}: {error}".strip(": ")
+    return ErrorText(
+        "internal", message, "please report this bug; set PYTHONDEVMODE=1 to see the traceback", UNAVAILABLE
+    )
 
 
 def exit_code_of(result: object) -> int:
-    """The exit code of a result: its own if it has one, else whether what was checked is as it should be."""
-    own = getattr(result, "exit_code", None)
-    if isinstance(own, int) and not isinstance(own, bool):
-        return own
-    found_false = getattr(result, "ok", None) is False or getattr(result, "valid", None) is False
-    return REFUSED if found_false else DONE
+    """Return the result's `exit_code` if it has one, otherwise REFUSED if its `ok` or `valid` field is false."""
+    code = getattr(result, "exit_code", None)
+    if isinstance(code, int) and not isinstance(code, bool):
+        return code
+    has_failed = getattr(result, "ok", None) is False or getattr(result, "valid", None) is False
+    return REFUSED if has_failed else DONE
 
 
-def print_error(told: ErrorText, *, as_json: bool) -> None:
-    """Print an error: for people on standard error, as JSON on standard output."""
+def print_error(error: ErrorText, *, as_json: bool) -> None:
+    """Print an error as text on standard error, or as JSON on standard output."""
     if not as_json:
-        lines = [f"error ({told.kind}): {terminal.one_line(told.message)}"]
-        terminal.note([*lines, f"  {terminal.one_line(told.hint)}"] if told.hint else lines)
+        lines = [f"error ({error.kind}): {terminal.one_line(error.message)}"]
+        terminal.note([*lines, f"  {terminal.one_line(error.hint)}"] if error.hint else lines)
         return
-    body: dict[str, object] = {"kind": told.kind, "message": _unicode(told.message), "hint": _unicode(told.hint)}
-    if told.retry_after_ms is not None:
-        body["retry_after_ms"] = told.retry_after_ms
+    body: dict[str, object] = {
+        "kind": error.kind,
+        "message": _escape_invalid_utf8(error.message),
+        "hint": _escape_invalid_utf8(error.hint),
+    }
+    if error.retry_after_ms is not None:
+        body["retry_after_ms"] = error.retry_after_ms
     terminal.emit(msgspec.json.encode({"error": body}) + b"\n")
 
 
-def _options(context: click.Context | None) -> list[str]:
+def _list_option_names(context: click.Context | None) -> list[str]:
     if context is None:
         return []
     return [name for parameter in context.command.get_params(context) for name in parameter.opts]
 
 
-def _unicode(text: str) -> str:
-    """Text that JSON can hold: bytes of an argument that are no UTF-8 are escaped."""
+def _escape_invalid_utf8(text: str) -> str:
+    """Escape bytes from command-line arguments that are not valid UTF-8, so that JSON can encode the text."""
     return text.encode("utf-8", "backslashreplace").decode()

@@ -8,23 +8,22 @@ import click
 
 @dataclass(frozen=True)
 class ExtraCommand:
-    """A command of the command line alone. `place` is `module:name`, imported when it is needed.
+    """A command that exists only on the command line. `place` is its `module:name`, which is imported on demand.
 
-    The command's docstring is its description. It returns its exit code, or None for 0. `click_classes.globals_of` and
-    `load_settings.load` give it the settings, `run.print_result` prints a result. Heavy imports belong inside its
-    function.
+    The command's docstring is its help text. It returns its exit code, or None for 0. It gets the settings from
+    `click_classes.read_globals` and `load_settings.load`, and prints a result with `run.print_result`. Slow imports
+    belong inside its function.
     """
 
     words: str
     place: str
-    # The exit code of every error, for a command to which the usual codes mean something else.
+    # Overrides the exit code of every error, for a command whose exit codes have another meaning.
     error_code: int | None = None
 
     def load(self) -> click.Command:
-        """Import the command."""
         module, _, name = self.place.partition(":")
         command = getattr(importlib.import_module(module), name)
-        assert isinstance(command, click.Command), f"{self.place} is no click command"
+        assert isinstance(command, click.Command), f"{self.place} is not a click command"
         return command
 
 
@@ -56,7 +55,7 @@ EXTRAS: tuple[ExtraCommand, ...] = (
 
 
 def direct(argv: list[str]) -> tuple[ExtraCommand, list[str]] | None:
-    """The extra command that a line begins with, and the rest of the line: it needs no operation to be imported."""
+    """Return the extra command that `argv` starts with and the remaining arguments, without importing operations."""
     for extra in EXTRAS:
         words = extra.words.split()
         if argv[: len(words)] == words:

@@ -18,9 +18,9 @@ _UNREPEATABLE_FIELDS = ("key", "replaces", "valid_from", "valid_until", "at")
 
 
 def admit_operation(settings: Settings, operation: Operation, request: Request[Any]) -> None:
-    """Raise RunLocally in the resident process for a command that it may not run.
+    """In the resident process, raise RunLocally if the command must run in its own process.
 
-    Raise Unavailable for a store that it may have done before it died, unless repeating that store changes nothing.
+    When retrying a store after the resident process died, raise Unavailable unless the store is safe to repeat.
     """
     is_store = operation.name == "fact.store"
     opens_database = request.opens(operation.file) not in ("unused", "beside")
@@ -32,13 +32,13 @@ def admit_operation(settings: Settings, operation: Operation, request: Request[A
         invocation.CURRENT.get().wait_for_turn()
     if invocation.CURRENT.get().is_retry and is_store and any(getattr(request, name) for name in _UNREPEATABLE_FIELDS):
         raise Unavailable(
-            "the resident process ended before it answered, so the fact may or may not be stored",
+            "the resident process exited before it responded, so the fact may or may not be stored",
             "check with `cortex list`, and store it again if it is missing",
         )
 
 
 async def await_interruptibly(work: Awaitable[T]) -> T:
-    """Await `work`, and raise RunLocally if the client of a forwarded command leaves, as by Ctrl-C."""
+    """Await `work`. Raise RunLocally if the client of a forwarded command disconnects, for example on Ctrl-C."""
     loop, task, current = asyncio.get_running_loop(), asyncio.current_task(), invocation.CURRENT.get()
     assert task is not None
     try:

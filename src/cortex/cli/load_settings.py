@@ -1,4 +1,4 @@
-"""The settings of a command line, without what running an operation takes to import."""
+"""Loading of a command's settings, in a module that does not import the operations."""
 
 from collections.abc import Mapping
 from types import MappingProxyType
@@ -15,22 +15,22 @@ def load(
     *,
     file: bool = False,
 ) -> settings.Loaded:
-    """The settings in force, with what to warn of said on standard error.
+    """Load the settings and print any warnings to standard error.
 
-    `options` are those of the command that are settings: by setting, how the option is written and its value. Raises
-    Invalid for settings that name a node where the command changes a `file`.
+    `options` maps setting names to the command's own option and its value. With `file`, the command needs a local
+    database, so raise Invalid if the settings specify a server.
     """
     if "url" in given.flags and "db" in given.flags:
-        raise Invalid("both --db and --url are given", "give one: a file, or a node")
+        raise Invalid("cannot combine --db with --url", "pass only one of them")
     flags = {**given.flags, **{name: value for name, (_, value) in options.items()}}
-    written = {name: f"flag {option}" for name, (option, _) in options.items()}
+    origins = {name: f"flag {option}" for name, (option, _) in options.items()}
     try:
-        loaded = settings.resolve(flags=flags, written=written)
-    except Forbidden as error:  # The repository's file names a project that needs the user's consent.
+        loaded = settings.resolve(flags=flags, written=origins)
+    except Forbidden as error:  # The repository's config names a project that needs the user's consent.
         question = f"{terminal.one_line(error.message)}.\nLet this repository read and write that project?"
         if given.json or not (terminal.is_interactive() and terminal.confirm(question)):
             raise
-        loaded = settings.resolve(flags=flags, written=written, consents=True)
+        loaded = settings.resolve(flags=flags, written=origins, consents=True)
     if file:
         require_file(loaded)
     terminal.note(f"warning: {terminal.one_line(warning)}" for warning in loaded.warnings)
@@ -38,6 +38,9 @@ def load(
 
 
 def require_file(loaded: settings.Loaded) -> None:
-    """Raise Invalid if the settings name a node."""
+    """Raise Invalid if the settings specify a server."""
     if loaded.settings.url is not None:
-        raise Invalid(f"{loaded.origins['url']} names a node, and this command works on a file", "give it with --db")
+        raise Invalid(
+            f"this command needs a local database, but {loaded.origins['url']} specifies a server",
+            "pass the database with --db",
+        )

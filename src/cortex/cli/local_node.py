@@ -1,4 +1,4 @@
-"""Which commands are passed to the node that serves the same file, so that they need not load the model."""
+"""Forwarding of commands to a local server on the same database, so that they need not load the embedding model."""
 
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, cast
@@ -16,7 +16,7 @@ from cortex.server import node_file
 from cortex.settings import Settings
 from cortex.settings.value_types import Secret
 
-# Requests are recognized by the name of their operation, so that a command imports no other.
+# Requests are identified by operation name, so that a command does not import other operations.
 if TYPE_CHECKING:
     from cortex.ops.facts.write import StoreFact, StoreFacts
     from cortex.ops.search.recall import Recall
@@ -25,7 +25,7 @@ _STORING = ("fact.store", "fact.store_batch")
 
 
 def find_node_settings(settings: Settings) -> Settings | None:
-    """Settings for calling the file's node as this command; None unless one runs that would answer the same."""
+    """Return settings for calling the database's local server, or None if no server with equivalent settings runs."""
     node = node_file.find_node(settings.db)
     if node is None or node.behaviour != node_file.digest_behaviour(settings):
         return None
@@ -33,7 +33,7 @@ def find_node_settings(settings: Settings) -> Settings | None:
 
 
 def add_member_secret(settings: Settings, request: Request[Any]) -> Settings:
-    """Settings that need no API key for the status of a member that the same user runs on this machine."""
+    """Add the local secret, so that a user can query the status of their own cluster member without an API key."""
     if (
         settings.url is None
         or settings.key is not None
@@ -46,13 +46,13 @@ def add_member_secret(settings: Settings, request: Request[Any]) -> Settings:
 
 
 def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] | None:
-    """The request as the node gets it; None for one that gains nothing from the node's model.
+    """Return the request to send to the local server, or None if it does not benefit from the server's model.
 
-    Each of these can be repeated on the file if the node dies while it answers: no fact is stored twice.
+    Each forwarded request is safe to retry on the database if the server dies: no fact is stored twice.
     """
     name = BY_REQUEST[type(request)].name
     if name in _STORING and _may_be_private(settings, cast("StoreFact | StoreFacts", request)):
-        return None  # the node would keep the answer in the shared file, for a repeated request
+        return None  # the server would save the response in the shared database, in case of a retry
     if name == "memory.recall":
         return structs.replace(request, max_tokens=cast("Recall", request).max_tokens or settings.recall_tokens)
     if name == "fact.store" and cast("StoreFact", request).detect_preference is None:
@@ -65,7 +65,7 @@ def request_for_node(settings: Settings, request: Request[Any]) -> Request[Any] 
 
 
 def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bool:
-    """Whether a store could be routed to the private file."""
+    """Check whether a store could be routed to the private database."""
     if getattr(request, "private", False):
         return True
     if not settings.private_db.exists():
@@ -76,6 +76,9 @@ def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bo
 
 
 def has_foreign_vectors(settings: Settings) -> bool:
-    """Whether another embedder made the file's vectors. `embed` would replace them, which an import must not cause."""
+    """Check whether the stored vectors come from another embedder.
+
+    `embed` would replace such vectors, and an import must not trigger that.
+    """
     with closing(connect(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
         return backlog.embedder_of_vectors(tx) not in (None, choose.embedder_name(settings))

@@ -1,4 +1,4 @@
-"""The command line from its arguments to an exit code. Nothing gets past here but that code."""
+"""The top level of the command line, which turns arguments into an exit code and reports all errors."""
 
 import os
 import sys
@@ -17,7 +17,7 @@ from cortex.errors import CortexError
 def main(argv: list[str]) -> int:
     """Run the command line `argv`, without the program's name, and return the exit code."""
     try:
-        return _told(argv)
+        return _run_and_report_errors(argv)
     except BrokenPipeError:
         terminal.abandon()
         return exit_codes.BROKEN_PIPE
@@ -25,30 +25,29 @@ def main(argv: list[str]) -> int:
         return exit_codes.INTERRUPTED
 
 
-def _told(argv: list[str]) -> int:
-    """Run, and tell what went wrong."""
+def _run_and_report_errors(argv: list[str]) -> int:
     try:
         return _run(argv)
     except CortexError as error:
-        told = exit_codes.text_of_error(error)
+        error_text = exit_codes.text_of_error(error)
     except click.ClickException as error:
-        told = exit_codes.text_of_usage(error)
+        error_text = exit_codes.text_of_usage(error)
     except BrokenPipeError:
         raise
-    except Exception as error:  # noqa: BLE001 - a fault of ours is told in one line to whoever ran the command
+    except Exception as error:  # noqa: BLE001  # an internal error is reported in one line, without a traceback
         if sys.flags.dev_mode:
             traceback.print_exc()
-        told = exit_codes.text_of_fault(error)
-    code = _tell(told, as_json=_wants_json(argv) and get_stream("stdout") is not None)
-    found = direct([word for word in argv if word != "--json"])
-    return (found[0].error_code if found else None) or code
+        error_text = exit_codes.text_of_fault(error)
+    code = _report_error(error_text, as_json=_wants_json(argv) and get_stream("stdout") is not None)
+    match = direct([word for word in argv if word != "--json"])
+    return (match[0].error_code if match else None) or code
 
 
 def _run(argv: list[str]) -> int:
-    # `mcp start` has a fraction of a second to answer its client: it does not wait for the operations to be imported.
-    found = None if VARIABLE in os.environ else direct(argv)
-    if found is not None:
-        extra, rest = found
+    # Extra commands skip importing the operations, because `mcp start` must respond within a fraction of a second.
+    match = None if VARIABLE in os.environ else direct(argv)
+    if match is not None:
+        extra, rest = match
         return _invoke(extra.load(), f"cortex {extra.words}", rest)
     from cortex.cli.command_tree import root
 
@@ -61,21 +60,21 @@ def _invoke(command: click.Command, name: str, argv: list[str]) -> int:
     try:
         with command.make_context(name, list(argv)) as ctx:
             code = command.invoke(ctx)
-    except click.exceptions.Exit as ended:  # `--help` and `--version` end so
+    except click.exceptions.Exit as ended:  # raised by `--help` and `--version`
         return ended.exit_code
     return code if isinstance(code, int) else exit_codes.DONE
 
 
-def _tell(told: exit_codes.ErrorText, *, as_json: bool) -> int:
+def _report_error(error: exit_codes.ErrorText, *, as_json: bool) -> int:
     try:
-        exit_codes.print_error(told, as_json=as_json)
+        exit_codes.print_error(error, as_json=as_json)
     except CortexError:
-        # Standard output is what failed; what is left to speak is the exit code.
-        exit_codes.print_error(told, as_json=False)
-    return told.exit_code
+        # Writing to standard output failed, so fall back to standard error.
+        exit_codes.print_error(error, as_json=False)
+    return error.exit_code
 
 
 def _wants_json(argv: list[str]) -> bool:
-    """Whether errors are to be JSON too, also those of a line that cannot be parsed."""
+    """Check for --json without parsing, so that usage errors are printed as JSON too."""
     options = argv[: argv.index("--")] if "--" in argv else argv
     return "--json" in options

@@ -1,4 +1,4 @@
-"""The parts of a node put together, for as long as it runs."""
+"""Assembly and lifecycle of a running server."""
 
 import asyncio
 import gc
@@ -36,9 +36,9 @@ from cortex.server.rest.metrics import MetricsPart
 from cortex.server.router import PathRouter, PortRouter
 from cortex.settings import Settings
 
-# Objects that a node makes, beyond those it lets go of, before it looks for some that hold each other.
-COLLECTED_AFTER = 20_000
-# How soon a single node notices `cluster init` or `cluster join` on its file.
+# The net number of allocations between two garbage collections.
+GC_THRESHOLD = 20_000
+# How often a server checks whether its database has joined or left a cluster.
 MEMBERSHIP_POLL_SECONDS = 0.5
 
 
@@ -50,30 +50,36 @@ def run(
     mcp_alone: bool = False,
     http2: bool = False,
 ) -> None:
-    """Serve until a signal ends it. `ready` gets the URL once requests are answered, `note` what a person may miss.
+    """Serve until a signal arrives.
 
-    `mcp_alone` leaves out REST, and listens on the port of MCP.
+    `ready` receives the URL once requests are accepted, and `note` receives messages for the user. With `mcp_alone`,
+    serve only MCP, on the MCP port.
     """
-    tls.ssl_context(settings)  # what is wrong there is told before anything listens
+    tls.ssl_context(settings)  # report TLS errors before opening the port
     if http2 and settings.mcp_listen == "on" and not mcp_alone:
-        raise Invalid("HTTP/2 is served on one port only", "leave out --http2, or --mcp-port and mcp.listen")
+        raise Invalid(
+            "HTTP/2 cannot be served with a second port for MCP",
+            "omit --http2, or omit --mcp-port and turn off mcp.listen",
+        )
     machine.save_memory(small=settings.edge_mode == "on")
     port = settings.mcp_port if mcp_alone else settings.serve_port
     listening = server.listen(settings.serve_host, port)
-    with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=_loop_factory()) as runner:
+    with listening, node_log.log_to(settings), asyncio.Runner(loop_factory=_choose_loop_factory()) as runner:
         if settings.cluster_peers and not mcp_alone:
             from cortex.server.forming_node import become_member  # a single node never imports it
 
             runner.run(become_member(settings, listening))
-        again = runner.run(_run(settings, ready, note, listening, mcp_alone=mcp_alone, http2=http2))
-        while again is not None:
+        reused_socket = runner.run(_serve_database(settings, ready, note, listening, mcp_alone=mcp_alone, http2=http2))
+        while reused_socket is not None:
             gc.unfreeze()
             gc.collect()
-            with again:
-                again = runner.run(_run(settings, lambda _: None, note, again, mcp_alone=mcp_alone, http2=http2))
+            with reused_socket:
+                reused_socket = runner.run(
+                    _serve_database(settings, lambda _: None, note, reused_socket, mcp_alone=mcp_alone, http2=http2)
+                )
 
 
-async def _run(
+async def _serve_database(
     settings: Settings,
     ready: Callable[[str], None],
     note: Callable[[str], None],
@@ -82,7 +88,7 @@ async def _run(
     mcp_alone: bool,
     http2: bool,
 ) -> socket.socket | None:
-    """Serve the file. If it joins or leaves a cluster, return the socket on which to serve it anew."""
+    """Serve the database. If it joins or leaves a cluster, return the socket on which to restart the server."""
     app = await asyncio.to_thread(open_app, settings, face="node")
     url = server.url_of(listening, tls=settings.serve_tls_cert is not None)
     async with AsyncExitStack() as stack:
@@ -98,31 +104,33 @@ async def _run(
         stack.enter_context(_schedule_backups(settings, mcp_alone=mcp_alone))
         authenticator, access = Authenticator(app), AccessLog()
         mcp = Mcp(app, authenticator)
-        with traces.tracing_middleware() as traced, ExitStack() as told:
+        with traces.tracing_middleware() as traced, ExitStack() as serving_stack:
 
-            def answering() -> None:
+            def on_ready() -> None:
                 if settings.serve_tls_cert is None:
                     behaviour = "" if mcp_alone else node_file.digest_behaviour(settings)
                     address = NodeAddress(node_file.local_url(url), authenticator.own_secret, behaviour)
-                    told.enter_context(node_file.publish(settings.db, address))
+                    serving_stack.enter_context(node_file.publish(settings.db, address))
                     if watch.left is not None and (record := node_file.find_port_record(address.url)):
-                        told.enter_context(node_file.publish(record, address))
+                        serving_stack.enter_context(node_file.publish(record, address))
                 if not mcp_alone:
                     watch.start()
                 _resume_garbage_collection()
                 ready(url)
 
-            async def ending() -> None:
+            async def on_shutdown() -> None:
                 watch.stop()
                 await mcp.close()
 
             build = partial(build_site, app, authenticator, access, traced, mcp)
-            site, more = (build(alone=True), []) if mcp_alone else _add_mcp_port(settings, build, told, note)
+            site, extra_sockets = (
+                (build(alone=True), []) if mcp_alone else _add_mcp_port(settings, build, serving_stack, note)
+            )
             serve = importlib.import_module("cortex.server.http2").serve if http2 else server.serve
-            warmed = asyncio.create_task(cache_warmup.warm_cache(app))
+            warmup = asyncio.create_task(cache_warmup.warm_cache(app))
             hub_watch = asyncio.create_task(app.context.sync.watch_hub_file())
-            await serve(site, settings, listening, answering, ending, *more)
-            warmed.cancel()
+            await serve(site, settings, listening, on_ready, on_shutdown, *extra_sockets)
+            warmup.cancel()
             hub_watch.cancel()
         await cache_warmup.save_top_questions(app)
         access.finish()
@@ -133,7 +141,7 @@ async def _run(
 def _add_mcp_port(
     settings: Settings, build: Callable[..., ASGIApp], stack: ExitStack, note: Callable[[str], None]
 ) -> tuple[ASGIApp, list[socket.socket]]:
-    """The whole site, and with `mcp.listen` a second socket on which it answers neither REST nor the dashboard."""
+    """Build the site. With `mcp.listen`, also open a second socket that serves neither REST nor the dashboard."""
     if settings.mcp_listen == "off":
         return build(), []
     listening = stack.enter_context(server.listen(settings.serve_host, settings.mcp_port))
@@ -145,16 +153,16 @@ def _add_mcp_port(
 def _schedule_backups(settings: Settings, *, mcp_alone: bool) -> AbstractContextManager[None]:
     if mcp_alone or not settings.backup_every_seconds:
         return nullcontext()
-    from cortex.backup.backup_schedule import schedule_backups  # other nodes need not load it
+    from cortex.backup.backup_schedule import schedule_backups  # servers without scheduled backups never import it
 
     return schedule_backups(settings)
 
 
 def _resume_garbage_collection() -> None:
-    # What was loaded is left out from now on: a look at all of it would stop every request for 50 ms.
+    # Exclude the start-up objects from collection. Scanning them would pause every request for 50 ms.
     gc.freeze()
-    # Requests leave next to nothing that only the collector finds, so it need not look after every few.
-    gc.set_threshold(COLLECTED_AFTER, 10, 10)
+    # Requests create almost no reference cycles, so collections can be rare.
+    gc.set_threshold(GC_THRESHOLD, 10, 10)
     gc.enable()
 
 
@@ -167,22 +175,22 @@ async def _start_mirror(app: App, stack: AsyncExitStack) -> None:
 
 
 async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
-    """Set disk space aside for revoking keys, or say how to create the first."""
+    """Reserve disk space for revoking API keys, or explain how to create the first key."""
     settings = app.context.settings
     if await app.context.database.read(api_keys.any_valid):
         disk_reserve.fill_reserve(settings.db)
-    elif settings.log_format == "text":  # for people alone: programs read the log where it is JSON
-        note("Nobody has an API key yet. This makes one: cortex key create --name me --scopes admin")
+    elif settings.log_format == "text":  # a JSON log is read by programs, so it gets no advice
+        note("No API key exists yet. To create one, run: cortex key create --name me --scopes admin")
 
 
 async def _is_member(app: App) -> bool:
-    """Whether the file or the folder beside it says so. If only one does, the member refuses to start."""
+    """Check whether the database or its roster file records a cluster. If only one does, the member refuses to start."""
     cluster = await app.context.database.read(lambda tx: value(tx, "SELECT cluster FROM member"))
     return cluster is not None or app.context.settings.roster_path.exists()
 
 
 class _MembershipWatch:
-    """Ends the server when its file joins or leaves a cluster, and keeps the port open meanwhile."""
+    """A poller that stops the server when its database joins or leaves a cluster, and keeps the port open."""
 
     def __init__(self, settings: Settings, listening: socket.socket) -> None:
         self.left: asyncio.Event | None = None
@@ -201,7 +209,7 @@ class _MembershipWatch:
     def _check(self) -> None:
         if self._roster.exists() if self.left is None else self.left.is_set():
             self.kept_socket = self._listening.dup()
-            signal.raise_signal(signal.SIGTERM)  # both kinds of server then finish the requests under way
+            signal.raise_signal(signal.SIGTERM)  # both the HTTP/1 and the HTTP/2 server then finish their open requests
         else:
             self.start()
 
@@ -209,7 +217,7 @@ class _MembershipWatch:
 def build_site(
     app: App, authenticator: Authenticator, access: AccessLog, traced: traces.Wrap, mcp: ASGIApp, *, alone: bool = False
 ) -> ASGIApp:
-    """Every part of a node at its place; `alone` leaves out REST and the dashboard."""
+    """Mount all parts of the server at their paths. With `alone`, omit REST and the dashboard."""
     parts: dict[str, ASGIApp] = {"mcp": mcp, "sse": mcp, "messages": mcp}
     parts |= {"": mcp} if alone else {"": Dashboard(app, authenticator), "v1": Rest(app, authenticator)}
     if not alone:
@@ -218,13 +226,13 @@ def build_site(
     settings = app.context.settings
     site: Any = RequestObserver(traced(HostCheck(PathRouter(parts, talking=mcp), settings)), access)
     if settings.serve_proxies:
-        # The client is the last address that is no proxy's: what stands before it, the client may have made up.
+        # Use the last forwarded address that is not a trusted proxy. The client may have forged earlier ones.
         site = ProxyHeadersMiddleware(site, [*settings.serve_proxies])
     return cast("ASGIApp", site)
 
 
-def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    """Uvloop where it is to be had; Windows has its own."""
+def _choose_loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
+    """Return uvloop's factory, or None on Windows, which uvloop does not support."""
     if sys.platform == "win32":
         return None
     import uvloop

@@ -1,4 +1,4 @@
-"""The commands of operations: one for each `Cli` line of the catalog."""
+"""The click commands that are generated from the `Cli` entries of the operation catalog."""
 
 from collections.abc import Container
 from dataclasses import replace
@@ -17,7 +17,7 @@ _VALUES = "positional_values"
 
 
 class CompletedArgument(click.ParamType[str]):
-    """A value that is read once the whole line is known; here it only knows what can be completed."""
+    """A parameter type that only provides shell completion. The value is parsed later, in `OperationCommand.read`."""
 
     name = "text"
 
@@ -32,13 +32,13 @@ class CompletedArgument(click.ParamType[str]):
 
 
 class OperationCommand(CommandLine):
-    """A command line of an operation."""
+    """A command that runs an operation."""
 
     def __init__(self, operation: Operation, line: Cli) -> None:
         self.operation = operation
         self.line = line
-        self.fields = {found.name: found for found in values.fields_of(operation.request)}
-        self.usage = _resolved(parse_usage(line.usage), self.fields, line)
+        self.fields = {field.name: field for field in values.fields_of(operation.request)}
+        self.usage = _resolve_fields(parse_usage(line.usage), self.fields, line)
         super().__init__(
             name=self.usage.words[-1],
             help=operation.about,
@@ -48,7 +48,7 @@ class OperationCommand(CommandLine):
         )
 
     def option_of(self, name: str) -> str:
-        """How a field is written as an option."""
+        """Return the command-line option for a request field."""
         return "--" + self.line.rename.get(name, name).replace("_", "-")
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
@@ -62,7 +62,7 @@ class OperationCommand(CommandLine):
 
     def describe_arguments(self) -> list[tuple[str, str]]:
         """Return the name and description of each positional argument."""
-        return [(place.shown, self._about_place(place)) for place in self.usage.positionals]
+        return [(place.shown, self._describe_argument(place)) for place in self.usage.positionals]
 
     def format_places(self, formatter: click.HelpFormatter) -> None:
         if records := self.describe_arguments():
@@ -70,40 +70,42 @@ class OperationCommand(CommandLine):
                 formatter.write_dl(records)
 
     def read(self, ctx: click.Context) -> dict[str, object]:
-        """The request's fields as they stand on the line."""
+        """Parse the command line into the request's fields."""
         options = explicit_options(ctx)
         words = [unmark_dash_values(value) for value in options.pop(_VALUES, ())]
         encoding = self.line.stdin_encoding
         inputs = values.Inputs(as_base64=encoding is not None and options.get(encoding) != "base64")
         try:
-            data = self._from_places(words, inputs, options)
+            data = self._read_arguments(words, inputs, options)
         except CortexError as error:
             error.hint = "; ".join(filter(None, (error.hint, f"see `{ctx.command_path} --help`")))
             raise
-        if twice := next((name for name in options if name in data), None):
-            raise Invalid(f"{twice} is given twice", f"give it once, with or without {self.option_of(twice)}")
-        data |= {name: self._from_option(name, value, inputs) for name, value in options.items()}
+        if duplicate := next((name for name in options if name in data), None):
+            raise Invalid(
+                f"{duplicate} was passed twice", f"pass it either as an argument or with {self.option_of(duplicate)}"
+            )
+        data |= {name: self._read_option(name, value, inputs) for name, value in options.items()}
         if inputs.taken and encoding:
             data[encoding] = "base64"
         self._take_project(data, globals_of(ctx))
-        for name, found in self.fields.items():
-            if found.required and name not in data:
+        for name, field in self.fields.items():
+            if field.required and name not in data:
                 raise Invalid(f"{self.option_of(name)} is missing", f"see `{ctx.command_path} --help`")
         return data
 
-    def _run(self, **_given: object) -> int:
+    def _run(self, **_options: object) -> int:
         from cortex.cli.run import run_operation
 
         ctx = click.get_current_context()
         data = self.read(ctx)
-        given_globals = globals_of(ctx)
+        global_options = globals_of(ctx)
         if "project" in self.fields:
-            # The operation takes it itself, with its own checks.
-            flags = {name: value for name, value in given_globals.flags.items() if name != "project"}
-            given_globals = replace(given_globals, flags=flags)
-        return run_operation(self.operation, data, given_globals)
+            # The project is a request field here, and the operation validates it.
+            flags = {name: value for name, value in global_options.flags.items() if name != "project"}
+            global_options = replace(global_options, flags=flags)
+        return run_operation(self.operation, data, global_options)
 
-    def _from_places(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
+    def _read_arguments(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
         places = [
             replace(place, required=False) if place.field in options else place for place in self.usage.positionals
         ]
@@ -118,82 +120,82 @@ class OperationCommand(CommandLine):
             for place, texts in assign(places, words).items()
         }
 
-    def _from_option(self, name: str, value: object, inputs: values.Inputs) -> object:
+    def _read_option(self, name: str, value: object, inputs: values.Inputs) -> object:
         if isinstance(value, bool):
             return value
         texts = [str(part) for part in value] if isinstance(value, tuple) else [str(value)]
         return values.read(self.fields[name], texts, inputs, stdin=name == self.line.stdin, label=self.option_of(name))
 
-    def _take_project(self, data: dict[str, object], given_globals: Globals) -> None:
-        if given_globals.project is None or "project" not in self.fields:
+    def _take_project(self, data: dict[str, object], global_options: Globals) -> None:
+        if global_options.project is None or "project" not in self.fields:
             return
         if "project" in data:
-            raise Invalid("the project is given twice", "give it before the content or with --project")
-        data["project"] = given_globals.project
+            raise Invalid("the project was passed twice", "pass it either as an argument or with --project")
+        data["project"] = global_options.project
 
     def _arguments(self) -> list[click.Parameter]:
         if not self.usage.positionals:
             return []
-        # One argument takes all values: which of them is left out is decided when they have been counted.
+        # A single click argument collects all values. Their count then determines which optional ones were omitted.
         return [click.Argument([_VALUES], nargs=-1, required=False, metavar=self.usage.places, type=click.UNPROCESSED)]
 
     def _options(self) -> list[click.Parameter]:
-        placed = {place.field for place in self.usage.positionals} | {"project"}
+        positional = {place.field for place in self.usage.positionals} | {"project"}
         options: list[click.Parameter] = []
-        for found in self.fields.values():
-            if found.name in placed and found.name not in self.line.also:
+        for field in self.fields.values():
+            if field.name in positional and field.name not in self.line.also:
                 continue
-            option = self.option_of(found.name)
+            option = self.option_of(field.name)
             assert option not in global_names(), f"{option} of {self.operation.name} is a global option"
-            shown = replace(found, required=False) if found.name in placed else found
-            options.append(_flag(shown, option) if found.flag else _valued(shown, option))
+            shown = replace(field, required=False) if field.name in positional else field
+            options.append(_make_flag(shown, option) if field.flag else _make_value_option(shown, option))
         return options
 
-    def _about_place(self, place: Positional) -> str:
-        found = self.fields[place.field]
+    def _describe_argument(self, place: Positional) -> str:
+        field = self.fields[place.field]
         sources = ["`-` reads standard input."] if place.field == self.line.stdin else []
-        if found.choices:
-            sources.append(f"One of {', '.join(found.choices)}.")
-        if values.metavar(found).endswith("@FILE"):
+        if field.choices:
+            sources.append(f"One of {', '.join(field.choices)}.")
+        if values.metavar(field).endswith("@FILE"):
             sources.append("`@FILE` reads a file.")
-        return " ".join([found.about, *sources]).strip()
+        return " ".join([field.about, *sources]).strip()
 
 
-def _resolved(usage: Usage, fields: dict[str, values.Field], line: Cli) -> Usage:
-    """The usage with each place led to its field: by name, by its option's name, or as one of many."""
+def _resolve_fields(usage: Usage, fields: dict[str, values.Field], line: Cli) -> Usage:
+    """Map each positional argument to its request field: by name, by renamed option, or by the name's plural."""
     by_option = {option.replace("-", "_"): name for name, option in line.rename.items()}
 
-    def field_of(place: Positional) -> str:
+    def find_field(place: Positional) -> str:
         for name in (place.field, by_option.get(place.field, ""), f"{place.field}s"):
             if name in fields:
                 return name
-        raise AssertionError(f"{line.usage!r} names {place.shown}, which is no field")
+        raise AssertionError(f"{line.usage!r} names {place.shown}, which is not a request field")
 
-    return Usage(usage.words, tuple(replace(place, field=field_of(place)) for place in usage.positionals))
-
-
-def _flag(found: values.Field, option: str) -> click.Option:
-    return click.Option([f"{option}/--no-{option[2:]}", found.name], default=None, help=found.about)
+    return Usage(usage.words, tuple(replace(place, field=find_field(place)) for place in usage.positionals))
 
 
-def _valued(found: values.Field, option: str) -> click.Option:
-    repeated = found.repeated or found.mapping
+def _make_flag(field: values.Field, option: str) -> click.Option:
+    return click.Option([f"{option}/--no-{option[2:]}", field.name], default=None, help=field.about)
+
+
+def _make_value_option(field: values.Field, option: str) -> click.Option:
+    repeated = field.repeated or field.mapping
     return click.Option(
-        [option, found.name],
-        type=CompletedArgument(found.choices),
-        metavar=values.metavar(found),
+        [option, field.name],
+        type=CompletedArgument(field.choices),
+        metavar=values.metavar(field),
         multiple=repeated,
         default=None,
-        help=_about(found, repeated=repeated),
+        help=_describe_option(field, repeated=repeated),
     )
 
 
-def _about(found: values.Field, *, repeated: bool) -> str:
-    parts = [found.about]
+def _describe_option(field: values.Field, *, repeated: bool) -> str:
+    parts = [field.about]
     if repeated:
         parts.append("May be repeated.")
-    if found.required:
+    if field.required:
         parts.append("Required.")
-    elif isinstance(found.default, str | int | float) and not found.flag:
-        parts.append(f"[default: {found.default}]")
+    elif isinstance(field.default, str | int | float) and not field.flag:
+        parts.append(f"[default: {field.default}]")
     return " ".join(filter(None, parts))

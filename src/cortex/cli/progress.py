@@ -1,4 +1,4 @@
-"""Progress of long work, as bars on a terminal or as lines for a log."""
+"""Progress reports for long work, as bars on a terminal or as log lines."""
 
 import threading
 from collections.abc import Iterator
@@ -13,25 +13,25 @@ if TYPE_CHECKING:
     from rich.progress import Progress as Bars
     from rich.progress import TaskID
 
-# A line for each tenth of the work, but not for fewer steps than this; and how often where the total is unknown.
+# A line is logged for each tenth of the work, but at most every LOG_STEPS_MIN steps.
 LOG_STEPS_MIN = 50
 LOG_STEPS_WITHOUT_TOTAL = 5_000
 
 
 @contextmanager
 def show_progress(*, log: bool = False) -> Iterator[Progress]:
-    """A progress callback for as long as the work lasts. Without a terminal it is silent unless `log` is set."""
+    """Yield a progress callback. Without a terminal it prints nothing, unless `log` is set."""
     if not terminal.is_terminal(invocation.get_stream("stderr")):
         yield _ProgressLog().show if log else silent
         return
     if (send := invocation.CURRENT.get().send_progress) is not None:
         yield send
         return
-    drawn = _Drawn()
+    bars = _ProgressBars()
     try:
-        yield drawn.show
+        yield bars.show
     finally:
-        drawn.stop()
+        bars.stop()
 
 
 class _ProgressLog:
@@ -47,8 +47,8 @@ class _ProgressLog:
         self._logged[label] = done // step
 
 
-class _Drawn:
-    """One bar for each label, made with the first report: drawing costs start-up time that short work does not pay."""
+class _ProgressBars:
+    """One progress bar per label. rich is imported on the first report, so that short commands start fast."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -56,7 +56,7 @@ class _Drawn:
         self._tasks: dict[str, TaskID] = {}
 
     def show(self, done: int, total: int, label: str) -> None:
-        """Draw how far it is; `total` is 0 where that is unknown."""
+        """Update the label's bar. `total` is 0 if it is unknown."""
         with self._lock:
             bars = self._bars or self._start()
             if label not in self._tasks:
@@ -64,7 +64,7 @@ class _Drawn:
             bars.update(self._tasks[label], completed=done, total=total or None)
 
     def stop(self) -> None:
-        """Leave the last state on the screen."""
+        """Stop updating, and leave the final state on the screen."""
         with self._lock:
             if self._bars is not None:
                 self._bars.stop()

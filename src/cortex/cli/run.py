@@ -1,4 +1,4 @@
-"""Running: from the fields on the line to an open application, its answer on the screen, and the exit code."""
+"""Execution of operations from the command line: dispatching a request, printing its result, and the exit code."""
 
 import asyncio
 from collections.abc import Iterator
@@ -38,7 +38,7 @@ R = TypeVar("R", bound=Struct)
 
 @dataclass
 class _Stream:
-    """Standard output as the place that an operation streams to."""
+    """Standard output, as the target of an operation that streams its result."""
 
     used: bool = field(default=False)
 
@@ -48,9 +48,9 @@ class _Stream:
 
 
 def run_operation(operation: Operation, data: dict[str, object], given: Globals) -> int:
-    """Run one operation on the file that the settings name, or on the node."""
+    """Run one operation on the configured database or server."""
     request = decode(operation, data)
-    request.check()  # a wrong request makes no file
+    request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
     settings = load(given).settings
     admit_operation(settings, operation, request)
@@ -65,27 +65,29 @@ def run_operation(operation: Operation, data: dict[str, object], given: Globals)
     result = _dispatch(settings, operation, request, stream)
     code = print_result(result, as_json=given.json, beside=stream.used)
     if not given.json:
-        terminal.note([*_where_looked(settings, operation, request, result), *_where_stored(given, request, result)])
+        terminal.note(
+            [*_note_searched_project(settings, operation, request, result), *_note_new_project(given, request, result)]
+        )
     resident.start_if_wanted(settings)
     return code
 
 
 def require_memory(settings: Settings, given: Globals) -> None:
-    """Point a new user to `install`."""
+    """Raise Unavailable, with a hint for new users, if the default database does not exist."""
     if "db" in given.flags:
         return
     if settings.url is None and not (settings.db.exists() or settings.db.is_symlink() or has_only_code(settings)):
-        hint = "run `cortex install` to create the memory and connect your agents, or `cortex init` to only create it"
-        raise Unavailable(f"there is no file {settings.db}", hint)
+        hint = "run `cortex install` to create it and connect your AI tools, or `cortex init` to only create it"
+        raise Unavailable(f"no database at {settings.db}", hint)
 
 
 def call_operation(settings: Settings, request: Request[R]) -> R:
-    """The answer to one request, on the file that the settings name or on the node, for a command with more to do."""
+    """Run a request on the configured database or server, and return the response without printing it."""
     return cast("R", _dispatch(settings, BY_REQUEST[type(request)], request, _Stream()))
 
 
 def follow_project(settings: Settings) -> str:
-    """The project of the working directory. After a change of name its memory follows, or a note says where it is."""
+    """Return the working directory's project. If its name has changed, move its facts or say where they are."""
     location = locate_project(settings, current_folder())
     if location.rename_to is not None:
         require_own_process()
@@ -93,7 +95,7 @@ def follow_project(settings: Settings) -> str:
 
         try:
             call_operation(settings, RenameProject(old=location.name, new=location.rename_to))
-            outcome = f"its memory came along from {location.name!r}"
+            outcome = f"its facts were moved from {location.name!r}"
         except CortexError as error:
             outcome = f"{location.name!r} was not renamed: {error.message}"
         note = f"this folder is now the project {location.rename_to!r}; {outcome}"
@@ -110,41 +112,43 @@ def follow_project(settings: Settings) -> str:
 
 
 def _uses_current_project(operation: Operation, request: Request[Any]) -> bool:
-    names_none = operation.name == "project.list" or getattr(request, "project", "") is None
-    return names_none and request.opens(operation.file) != "unused"
+    is_project_omitted = operation.name == "project.list" or getattr(request, "project", "") is None
+    return is_project_omitted and request.opens(operation.file) != "unused"
 
 
 def _dispatch(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
-    """Run a request on the node that the settings name, on the node that serves the file, or on the file."""
+    """Run a request on the configured server, on a local server for the same database, or directly on the database."""
     if request.opens(operation.file) == "unused":
-        return _run_here(settings, operation, request, stream)
+        return _run_on_database(settings, operation, request, stream)
     if operation.name == "key.revoke" and settings.url is None:
         from cortex.ops.node import disk_reserve  # no other command needs it
 
-        disk_reserve.release_reserve(settings.db)  # even opening the file takes space
+        disk_reserve.release_reserve(settings.db)  # on a full disk, even opening the database needs space
     if settings.url is not None:
-        return _run_there(local_node.add_member_secret(settings, request), operation, request, stream)
+        return _run_on_server(local_node.add_member_secret(settings, request), operation, request, stream)
     node = local_node.find_node_settings(settings)
     if node is not None and operation.name == "transfer.import" and settings.embedder_kind != "none":
-        return _import_beside_node(settings, operation, cast("ImportFiles", request), stream)
+        return _import_with_local_server(settings, operation, cast("ImportFiles", request), stream)
     if node is None or (forwarded := local_node.request_for_node(settings, request)) is None:
-        return _run_here(settings, operation, request, stream)
+        return _run_on_database(settings, operation, request, stream)
     node = structs.replace(node, project=locate_project(settings, current_folder()).name)
     try:
-        return _run_there(node, operation, forwarded, stream, same_machine=True)
+        return _run_on_server(node, operation, forwarded, stream, same_machine=True)
     except (Unavailable, Unauthenticated, TooLarge) as error:
-        # The node died, was replaced, or has limits that a command on the file has not.
-        result = _run_here(settings, operation, request, stream)
-        terminal.note([f"done without the node: {terminal.one_line(error.message)}"])
+        # The server died, was replaced, or enforces limits that do not apply to direct access.
+        result = _run_on_database(settings, operation, request, stream)
+        terminal.note([f"ran without the local server: {terminal.one_line(error.message)}"])
         return result
 
 
-def _import_beside_node(settings: Settings, operation: Operation, request: "ImportFiles", stream: _Stream) -> Struct:
-    """Read the files here, where their paths are valid, and leave the embedding to the node."""
+def _import_with_local_server(
+    settings: Settings, operation: Operation, request: "ImportFiles", stream: _Stream
+) -> Struct:
+    """Read the files in this process, where their paths are valid, and let the server embed the facts."""
     from cortex.ops.search.embed import EmbedFacts  # no other command needs it
 
     report = cast(
-        "ImportReport", _run_here(structs.replace(settings, embedder_kind="none"), operation, request, stream)
+        "ImportReport", _run_on_database(structs.replace(settings, embedder_kind="none"), operation, request, stream)
     )
     if request.dry_run or not report.pending or local_node.has_foreign_vectors(settings):
         return report
@@ -154,35 +158,37 @@ def _import_beside_node(settings: Settings, operation: Operation, request: "Impo
         return report  # the facts are stored, and the report says how many are not embedded yet
 
 
-def _where_looked(settings: Settings, operation: Operation, request: Request[Any], result: Struct) -> list[str]:
-    """Where nothing was found: in another folder the project is another one, and a memory looks lost there."""
-    found_in = {"memory.search": "hits", "fact.list": "facts"}.get(operation.name)
-    empty = found_in is not None and not getattr(result, found_in)
-    if not empty or getattr(request, "all_projects", True):
+def _note_searched_project(
+    settings: Settings, operation: Operation, request: Request[Any], result: Struct
+) -> list[str]:
+    """Name the project after an empty result. Facts seem lost if the user is in another project's folder."""
+    list_field = {"memory.search": "hits", "fact.list": "facts"}.get(operation.name)
+    is_empty = list_field is not None and not getattr(result, list_field)
+    if not is_empty or getattr(request, "all_projects", True):
         return []
     project = getattr(request, "project", None) or locate_project(settings, current_folder()).name
-    return [f"looked in the project {terminal.one_line(project)}; --all-projects looks in every one"]
+    return [f"searched the project {terminal.one_line(project)}; pass --all-projects to search all of them"]
 
 
-def _where_stored(given: Globals, request: Request[Any], result: Struct) -> list[str]:
-    """The project that a store began by naming it: a mistyped name, or the first word of a text without quotes."""
+def _note_new_project(given: Globals, request: Request[Any], result: Struct) -> list[str]:
+    """Warn if a store created the project that it named. The name may be a typo, or the first word of unquoted text."""
     if not isinstance(result, StoredFact) or not result.new_project or getattr(request, "project", None) is None:
         return []
-    hint = "" if given.project is not None or " " in result.content else "; quote a text of several words"
+    hint = "" if given.project is not None or " " in result.content else "; put quotes around text that contains spaces"
     return [f"{terminal.one_line(result.project)} is a new project{hint}"]
 
 
-def _run_here(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
-    with _context(request.opens(operation.file), settings) as opened:
+def _run_on_database(settings: Settings, operation: Operation, request: Request[Any], stream: _Stream) -> Struct:
+    with _open_context(request.opens(operation.file), settings) as opened:
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = replace(opened, emit=stream.emit, caller=caller)
         try:
             return _run(context, operation, request)
         except Locked as error:
-            return _run(_unlocked(context, error), operation, request)
+            return _run(_prompt_for_passphrase(context, error), operation, request)
 
 
-def _run_there(
+def _run_on_server(
     settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, *, same_machine: bool = False
 ) -> Struct:
     require_own_process()
@@ -203,20 +209,20 @@ def _run(context: Context, operation: Operation, request: Request[Any]) -> Struc
         return asyncio.run(await_interruptibly(invoke(replace(context, progress=progress), operation, request)))
 
 
-def _unlocked(context: Context, error: Locked) -> Context:
-    """The context with the passphrase of the admin key, which a person at the terminal is asked for."""
+def _prompt_for_passphrase(context: Context, error: Locked) -> Context:
+    """Ask for the admin key's passphrase at the terminal, and return a context that includes it."""
     if not terminal.is_interactive():
         raise error
-    from cortex.cli.review.keyboard import switch_line_mode  # few commands ask
+    from cortex.cli.review.keyboard import switch_line_mode  # few commands prompt
 
-    with switch_line_mode(by_line=True):  # the review reads single keys, and Backspace would be one of them
-        given = click.prompt(f"Passphrase ({error.message})", hide_input=True, err=True)
-    return replace(context, settings=structs.replace(context.settings, admin_passphrase=Secret(given)))
+    with switch_line_mode(by_line=True):  # `review` reads single keys, which would break Backspace here
+        passphrase = click.prompt(f"Passphrase ({error.message})", hide_input=True, err=True)
+    return replace(context, settings=structs.replace(context.settings, admin_passphrase=Secret(passphrase)))
 
 
 @contextmanager
-def _context(use: FileUse, settings: Settings) -> Iterator[Context]:
-    """What the operation may use, for as long as it runs."""
+def _open_context(use: FileUse, settings: Settings) -> Iterator[Context]:
+    """Yield the operation's context, and close its resources afterwards."""
     if use in ("unused", "beside"):
         context = without_file(settings)
         try:
@@ -225,21 +231,21 @@ def _context(use: FileUse, settings: Settings) -> Iterator[Context]:
             for end in context.ending:
                 end()
         return
-    # A mistyped --db is told where something is to be read there: an empty file would only hide it.
+    # Only some commands create the database. For the others, a new empty one would hide a mistyped --db.
     app = open_app(settings, face="cli", create=use == "made" or has_only_code(settings))
     try:
         yield app.context
     finally:
-        app.close()  # finishes a write that was begun, also after Ctrl-C
+        app.close()  # completes a write in progress, even after Ctrl-C
 
 
 def print_result(result: Struct, *, as_json: bool, beside: bool = False) -> int:
-    """Print a result and return its exit code; `beside` what was streamed to standard output, on standard error."""
+    """Print a result and return its exit code. With `to_stderr`, leave standard output to streamed data."""
     screen = terminal.screen()
     if (output := find_output(result)) is not None:
         terminal.note(map(terminal.printable, output.notes(result)))
     if as_json:
-        text = _json(output.json(result) if output else result, pretty=screen.width is not None)
+        text = _encode_json(output.json(result) if output else result, pretty=screen.width is not None)
         if beside:
             terminal.note([text])
         else:
@@ -253,7 +259,7 @@ def print_result(result: Struct, *, as_json: bool, beside: bool = False) -> int:
     return exit_codes.exit_code_of(result)
 
 
-def _json(result: object, *, pretty: bool) -> str:
+def _encode_json(result: object, *, pretty: bool) -> str:
     encoded = msgspec.json.encode(result)
     if not pretty:
         return encoded.decode()

@@ -1,7 +1,7 @@
-"""Forwards a command line to the resident process, and prints its answer.
+"""The thin client, which forwards a command line to the resident process and prints the response.
 
-This module uses only what Python has loaded at its start, so that a forwarded command costs little more than that
-start. `cli/resident/DESIGN.md` describes the messages.
+This module imports only what Python loads at start-up, so a forwarded command costs little more than starting Python.
+`cli/resident/DESIGN.md` describes the messages.
 """
 
 import _thread
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cortex.base.channel import Channel
     from cortex.base.progress import Progress
 
-# The commands that may be forwarded, by their first word. None of them asks, destroys, streams or names a file.
+# The commands that may be forwarded, by group. None of them prompts, deletes data, streams or takes a file path.
 FORWARDED = {
     "": "activity entities graph history hook-facts list path projects recall search show status store votes",
     "code": "callees callers cycles dependencies facts graph hierarchy impact map outline paths references search show"
@@ -33,9 +33,9 @@ FORWARDED = {
     "session": "list show status",
     "workspace": "list show",
 }
-# How long the resident process may be silent. It sends a sign of life every second while it works.
+# How long to wait for a message. The resident process sends a heartbeat every second while it works.
 SILENCE_SECONDS = 5.0
-# The same until it has accepted the command, where giving up loses nothing.
+# The shorter timeouts before the command is accepted, while it is still safe to give up.
 ACCEPT_SECONDS = 2.0
 HOOK_ACCEPT_SECONDS = 0.5
 
@@ -44,7 +44,7 @@ _READ_BYTES = 1 << 16
 
 
 def is_forwardable(argv: list[str]) -> bool:
-    """Whether a command line names a hook or one of the FORWARDED commands."""
+    """Check whether a command line runs a hook or one of the FORWARDED commands."""
     if not {"-h", "--help"}.isdisjoint(argv):
         return False
     if argv[:1] == ["hook"]:
@@ -57,7 +57,7 @@ def is_forwardable(argv: list[str]) -> bool:
 
 
 def describe_process() -> "tuple[Any, ...]":
-    """The properties that Python keeps for a whole process. The resident process serves only clients that match."""
+    """Return the process-wide state that must match between a client and the resident process."""
     home = os.environ.get("HOME"), os.environ.get("USERPROFILE")
     return *home, time.tzname, time.timezone, time.altzone, sys.getfilesystemencoding()
 
@@ -68,36 +68,36 @@ def read_niceness() -> int:
 
 
 def identify_path(path: str) -> tuple[int, int]:
-    """The device and inode of a file or folder. They differ for a process that sees another one under that name."""
+    """Return the device and inode of a path, to detect that two processes see different files under one name."""
     status = os.stat(path)
     return status.st_dev, status.st_ino
 
 
 def forward(argv: list[str]) -> bool:
-    """Let the resident process run a command, and exit with its code. Return if the command has to run here.
+    """Run a command in the resident process and exit with its code, or return if it must run locally.
 
-    The result says whether the resident process may have done a part of it.
+    The return value is True if the resident process may already have run part of the command.
     """
     streams = sys.stdin, sys.stdout, sys.stderr
     if os.environ.get("CORTEX_RESIDENT") == "off" or sys.flags.dev_mode or None in streams:
         return False
     exchange = _Exchange(argv)
     try:
-        answer = exchange.run()
-    except (OSError, EOFError):  # a sandbox, or the process has died or hangs
-        answer = None
+        response = exchange.run()
+    except (OSError, EOFError):  # a sandbox blocks the connection, or the process died or hangs
+        response = None
     finally:
         exchange.close()
-    if answer is not None and answer[0] == "done":
-        _exit_with(*answer[1:], is_hook=exchange.is_hook)
+    if response is not None and response[0] == "done":
+        _exit_with(*response[1:], is_hook=exchange.is_hook)
     if exchange.input is not None:
         sys.stdin = io.TextIOWrapper(io.BufferedReader(exchange.input))
-    # A command is handed back before it changes anything. An accepted hook may have noted what it was going to tell.
-    return exchange.is_accepted if answer is None else exchange.is_hook and answer[1]
+    # A declined command has changed nothing. An accepted hook may already have recorded its facts as shown.
+    return exchange.is_accepted if response is None else exchange.is_hook and response[1]
 
 
 class _Exchange:
-    """One command's conversation with the resident process."""
+    """The message exchange with the resident process for one command."""
 
     def __init__(self, argv: list[str]) -> None:
         self.is_hook = argv[0] == "hook"
@@ -108,7 +108,7 @@ class _Exchange:
         self._bars: tuple[ExitStack, Progress] | None = None
 
     def run(self) -> "tuple[Any, ...] | None":
-        """Return the last message; None if there is no resident process."""
+        """Return the final message, or None if no resident process is running."""
         if (home := _find_home(self._argv)) is None:
             return None
         address_file = f"{channel.name_files(*channel.locate_resident(home))}.address"
@@ -122,13 +122,13 @@ class _Exchange:
         )
         while (message := marshal.loads(self._receive(connection)))[0] not in ("done", "declined"):  # noqa: S302  # nosec B302
             if message[0] == "accept":
-                connection.send_bytes(marshal.dumps([_probe(path) for path in message[1]]))
+                connection.send_bytes(marshal.dumps([_probe_path(path) for path in message[1]]))
                 self.is_accepted = True
             elif message[0] == "input":
                 self.input = _PendingInput(message[1])
                 connection.send_bytes(marshal.dumps(self.input.wait(message[2])))
             elif message[0] == "progress":
-                self._draw(*message[1:])
+                self._draw_progress(*message[1:])
             elif message[0] == "launch":
                 _launch_commands(message[1])
         last: tuple[Any, ...] = message
@@ -146,10 +146,10 @@ class _Exchange:
             raise TimeoutError
         return connection.recv_bytes()
 
-    def _draw(self, notes: bytes, done: int, total: int, label: str) -> None:
+    def _draw_progress(self, notes: bytes, done: int, total: int, label: str) -> None:
         _write_notes(notes)
         if self._bars is None:
-            from contextlib import ExitStack  # only long work at a terminal pays for these
+            from contextlib import ExitStack  # imported only for long work at a terminal
 
             from cortex.cli.progress import show_progress
 
@@ -159,7 +159,7 @@ class _Exchange:
 
 
 class _PendingInput(io.RawIOBase):
-    """Standard input, read by a thread. If the command runs here after all, it reads the same bytes from this."""
+    """Standard input, buffered by a thread so that the command can read it again if it falls back to running locally."""
 
     def __init__(self, bytes_max: int) -> None:
         self._data = bytearray()
@@ -168,7 +168,7 @@ class _PendingInput(io.RawIOBase):
         _thread.start_new_thread(self._read, (bytes_max,))
 
     def wait(self, seconds: float) -> bytes | None:
-        """Return the whole input; None if it has not ended within `seconds`, which is -1 for no limit."""
+        """Return the whole input, or None if it has not ended within `seconds`. Pass -1 for no limit."""
         if not self._reading.acquire(timeout=seconds):
             return None
         self._reading.release()
@@ -188,14 +188,14 @@ class _PendingInput(io.RawIOBase):
         try:
             while len(self._data) < bytes_max and (block := os.read(0, min(_READ_BYTES, bytes_max - len(self._data)))):
                 self._data += block
-        except OSError:  # half an input must not be taken for the whole
+        except OSError:  # partial input must not be mistaken for complete input
             self._data.clear()
         finally:
             self._reading.release()
 
 
 def _find_home(argv: list[str]) -> str | None:
-    """Cortex's folder, if it can be told without loading the settings."""
+    """Return Cortex's home folder, or None if finding it requires loading the settings."""
     home = os.environ.get("CORTEX_HOME") or os.path.join("~", ".cortex")
     if argv[0] == "hook":
         for word, following in zip(argv, [*argv[1:], ""], strict=True):
@@ -219,8 +219,8 @@ def _describe_invocation() -> "dict[str, Any]":
     }
 
 
-def _probe(path: str) -> tuple[int, int]:
-    """Identify a folder that this process can list, or a file that it can write. Raises OSError otherwise."""
+def _probe_path(path: str) -> tuple[int, int]:
+    """Return the device and inode of a listable folder or a writable file. Raise OSError for any other path."""
     if os.path.isdir(path):
         os.scandir(path).close()
     else:
@@ -234,12 +234,12 @@ def _launch_commands(launches: "list[Any]") -> None:
     from cortex.integrations.hooks.background import launch_command
 
     for launch in launches:
-        with suppress(OSError):  # what it was to save stays queued for the next hook
+        with suppress(OSError):  # the items stay queued for the next hook to save
             launch_command(*launch)
 
 
 def _exit_with(code: int, output: list[tuple[str, bytes]], *, is_hook: bool) -> "NoReturn":
-    """Write the output, and end as the command would have if it could not write it."""
+    """Write the output and exit. If the write fails, exit as the command would have when run locally."""
     for name, data in output:
         if name == "stderr":
             _write_notes(data)
@@ -253,7 +253,7 @@ def _exit_with(code: int, output: list[tuple[str, bytes]], *, is_hook: bool) -> 
 
 
 def _report_write_error(error: OSError) -> int:
-    from cortex.cli import exit_codes, terminal  # only a failed write pays for these
+    from cortex.cli import exit_codes, terminal  # imported only after a failed write
 
     if terminal.is_broken_pipe(error):
         return exit_codes.BROKEN_PIPE
@@ -266,5 +266,5 @@ def _write_notes(data: bytes) -> None:
     try:
         sys.stderr.buffer.write(data)
         sys.stderr.buffer.flush()
-    except OSError:  # notes that cannot be written are no failure
+    except OSError:  # a failed write to standard error does not fail the command
         pass

@@ -1,1 +1,1 @@
-"""Commands that are no operations: install, serve, import and the like, one a file."""
+"""Commands that need their own code in the command line interface, such as install, serve and import."""

@@ -1,4 +1,8 @@
-"""`cortex backup`. An encrypted one is no operation: no caller of a node gets private keys or chooses a place."""
+"""The `cortex backup` command.
+
+An encrypted backup is not an operation, so that a server's clients can neither obtain its private keys nor choose where
+they are written.
+"""
 
 from dataclasses import replace
 from pathlib import Path
@@ -20,15 +24,17 @@ from cortex.ops.invoke import decode
 from cortex.ops.operation import Cli, Operation
 from cortex.settings import Settings
 
-_ABOUT = "Back up while Cortex is in use: a plain copy of the database, or an encrypted one with keys and settings."
+_ABOUT = (
+    "Back up the database, even while it is in use. With --all, the backup is encrypted and includes keys and settings."
+)
 _ABOUT_TARGET = (
-    "A new file; or a folder or s3://BUCKET/PREFIX/, which gets the next numbered backup, always as with --all."
-    " Default: the setting backup.target."
+    "A new file, a folder or s3://BUCKET/PREFIX/. A folder or prefix receives the next numbered backup and implies "
+    "--all. Defaults to the backup.target setting."
 )
 
 
 class BackupCommand(OperationCommand):
-    """Copies the database, or writes it with keys and settings into one encrypted file or object."""
+    """A command that copies the database, or encrypts it together with keys and settings into one archive."""
 
     def __init__(self, operation: Operation, line: Cli) -> None:
         super().__init__(operation, line)
@@ -39,8 +45,12 @@ class BackupCommand(OperationCommand):
         return [
             *super()._options(),
             click.Option(["--all"], is_flag=True, help="Include keys and settings, and encrypt with a passphrase."),
-            click.Option(["--keep"], metavar="N", help="Then delete all but this node's newest N numbered backups."),
-            click.Option(["--list"], is_flag=True, help="Only list what the folder or prefix holds."),
+            click.Option(
+                ["--keep"], metavar="N", help="Afterwards keep only this machine's newest N numbered backups."
+            ),
+            click.Option(
+                ["--list"], is_flag=True, help="List the backups in the folder or prefix, without creating one."
+            ),
             passphrase_option(),
         ]
 
@@ -53,7 +63,7 @@ class BackupCommand(OperationCommand):
         settings = loaded.settings
         target = cast("str | None", self.read(ctx).get("target", settings.backup_target))
         if not target:
-            raise Invalid("TARGET is missing", f"give it, or set backup.target; see `{ctx.command_path} --help`")
+            raise Invalid("TARGET is missing", f"pass a target, or set backup.target; see `{ctx.command_path} --help`")
         if only_list:
             return _print_listing(settings, target, as_json=given.json)
         if keep is not None and not names_folder(target):
@@ -75,12 +85,12 @@ class BackupCommand(OperationCommand):
             raise Invalid("a backup to a named file is encrypted only with --all", "add --all")
         result: Struct = call_operation(settings, decode(self.operation, {"target": target}))
         if settings.backup_passphrase is not None:
-            terminal.note(["warning: this copy is not encrypted; --all encrypts it"])
+            terminal.note(["warning: this backup is not encrypted; pass --all to encrypt it"])
         return result
 
 
 def _print_listing(settings: Settings, target: str, *, as_json: bool) -> int:
-    from cortex.backup.stored_backup import list_storage  # as in `_run`
+    from cortex.backup.stored_backup import list_storage  # loads libsodium, which the help does not need
 
     listing = list_storage(settings, target)
     if as_json:

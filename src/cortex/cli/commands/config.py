@@ -1,4 +1,4 @@
-"""`cortex config`: show the settings in force, and allow the project that a repository names."""
+"""The `cortex config` commands, which show the settings and allow a repository's project."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,7 +16,7 @@ _HIDDEN = "(set, not shown)"
 
 
 class ShownSetting(Struct, frozen=True, kw_only=True):
-    """A setting, its value, and where that comes from."""
+    """A setting with its value and the source of that value."""
 
     name: str
     value: str | int | list[str] | None
@@ -33,21 +33,21 @@ class ShownSettings(Struct, frozen=True, kw_only=True):
 @click.command(cls=CommandLine, remote=True)
 @click.pass_context
 def show(ctx: click.Context) -> int:
-    """Show each setting, its value, and where it comes from."""
+    """Show each setting with its value and its source."""
     from cortex.cli.load_settings import load
     from cortex.cli.run import print_result
 
     given = globals_of(ctx)
     loaded = load(given)
-    shown = ShownSettings(settings=[_shown(setting, loaded) for setting in settings.SETTINGS])
+    shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in settings.SETTINGS])
     if given.json:
         return print_result(shown, as_json=True)
-    terminal.say(_table(shown.settings))
+    terminal.say(_format_table(shown.settings))
     return 0
 
 
 class AllowedProject(Struct, frozen=True):
-    """The project that this repository may now open."""
+    """The project that this repository may now access."""
 
     project: str | None
 
@@ -55,7 +55,7 @@ class AllowedProject(Struct, frozen=True):
 @click.command(cls=CommandLine, remote=True)
 @click.pass_context
 def allow(ctx: click.Context) -> int:
-    """Let this repository open the project that it names."""
+    """Allow this repository to use the project in its .cortex.toml."""
     from cortex.cli.run import print_result
 
     given = globals_of(ctx)
@@ -66,7 +66,7 @@ def allow(ctx: click.Context) -> int:
     return 0
 
 
-def _shown(setting: settings.Setting, loaded: settings.Loaded) -> ShownSetting:
+def _describe_setting(setting: settings.Setting, loaded: settings.Loaded) -> ShownSetting:
     value = getattr(loaded.settings, setting.name)
     origin = loaded.origins[setting.name]
     if value is None and setting.name == "project":
@@ -80,14 +80,14 @@ def _shown(setting: settings.Setting, loaded: settings.Loaded) -> ShownSetting:
     return ShownSetting(name=setting.key, value=plain, origin=origin, about=setting.about)
 
 
-def _table(shown: list[ShownSetting]) -> Iterator[str]:
-    rows = [(s.name, terminal.one_line(_text(s.value)), terminal.one_line(s.origin)) for s in shown]
+def _format_table(shown: list[ShownSetting]) -> Iterator[str]:
+    rows = [(s.name, terminal.one_line(_format_value(s.value)), terminal.one_line(s.origin)) for s in shown]
     names, values = (max(terminal.cells(row[column]) for row in rows) for column in (0, 1))
     for name, value, origin in rows:
         yield f"{name:<{names}}  {value}{' ' * (values - terminal.cells(value))}  {origin}"
 
 
-def _text(value: str | int | list[str] | None) -> str:
+def _format_value(value: str | int | list[str] | None) -> str:
     if value is None:
         return "-"
     return ",".join(value) if isinstance(value, list) else str(value)

@@ -1,4 +1,4 @@
-"""`cortex doctor`: the file or the node, then whether the programs in which agents work reach Cortex from here."""
+"""The `cortex doctor` command, which checks the database or server and then the clients on this machine."""
 
 import asyncio
 import shlex
@@ -23,38 +23,44 @@ from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.settings import Settings, default_project, project_detection
 
-_BESIDES = (
-    "Where `cortex install` was used on this machine, it also starts the server and the hooks as those programs do, and"
-    " looks whether a fact really reaches an agent."
+_CLIENT_CHECKS_HELP = (
+    "If you ran `cortex install` on this machine, it also starts the MCP server and the hooks as your clients do, "
+    "and checks that a fact reaches an agent."
 )
 
 
 class DoctorCommand(OperationCommand):
-    """The operation's command, and what it cannot know: how it is on the machine where somebody asks."""
+    """The doctor operation, plus checks of the user's machine."""
 
     def __init__(self, operation: Operation, line: Cli) -> None:
         super().__init__(operation, line)
-        self.help = f"{operation.about}\n\n{_BESIDES}"
-        about = "First repair a ledger that is dated in the future. Check this machine's clock before."
+        self.help = f"{operation.about}\n\n{_CLIENT_CHECKS_HELP}"
+        about = "First repair a ledger with future timestamps. Correct this machine's clock before you use this."
         self.params.append(click.Option(["--repair-clock"], is_flag=True, help=about))
 
     def _run(self, **options: object) -> int:
         given = globals_of(click.get_current_context())
         settings = load(given).settings
         repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
-        checks = [*repairs, *_memory(settings), *_check_private(settings), *_hosts(settings), *_renamed(settings)]
+        checks = [
+            *repairs,
+            *_check_database(settings),
+            *_check_private(settings),
+            *_check_clients(settings),
+            *_check_renamed_project(settings),
+        ]
         checks += _check_merge_driver()
         return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=given.json)
 
 
 def _repair_clock(settings: Settings) -> Check:
     result = call_operation(settings, RepairClock())
-    done = f"began a new origin and recorded {counted(result.facts, 'fact')} again"
+    done = f"started a new ledger origin and recorded {counted(result.facts, 'fact')} again"
     return Check(name="clock repair", ok=True, found=done if result.repaired else "not needed", hint="")
 
 
-def _memory(settings: Settings) -> list[Check]:
-    """What the file or the node says of itself. One that cannot be asked is a finding, and hosts are still tried."""
+def _check_database(settings: Settings) -> list[Check]:
+    """Run the doctor operation. Report an error as a failed check, so that the clients are still checked."""
     try:
         return call_operation(settings, Diagnose()).checks
     except CortexError as error:
@@ -62,19 +68,22 @@ def _memory(settings: Settings) -> list[Check]:
 
 
 def _check_private(settings: Settings) -> list[Check]:
-    """Advice for a device or a client of a node. Sharing `user` is no fault: the machines may be one person's."""
+    """Report where `user` facts go on a machine that uses a hub or a server.
+
+    Sharing them does not fail the check, because all the machines may belong to one person.
+    """
     if settings.url is None and not settings.hub_file.exists():
         return []
     try:
         is_private = recall_from_file.keeps_user(settings)
     except CortexError as error:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
-    found = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND
-    return [Check(name="personal facts", ok=True, found=found, hint="" if is_private else SHARED_HINT)]
+    message = f"`user` facts stay in {settings.private_db}" if is_private else SHARED_FOUND
+    return [Check(name="personal facts", ok=True, found=message, hint="" if is_private else SHARED_HINT)]
 
 
 def _check_merge_driver() -> list[Check]:
-    """Advise an upgrade of git's merge driver. An outdated one is no fault: it still works."""
+    """Suggest upgrading an outdated git merge driver. It still works, so the check passes."""
     try:
         scopes = [] if project_detection.user_home() is None else git_driver.find_outdated_scopes()
     except CortexError as error:
@@ -83,54 +92,54 @@ def _check_merge_driver() -> list[Check]:
         Check(
             name="merge driver",
             ok=True,
-            found=f"another version of Cortex wrote the driver in git's {scope} configuration",
+            found=f"the driver in git's {scope} configuration was installed by another version of Cortex",
             hint=f"update it with `cortex install --git-merge --scope {scope}`",
         )
         for scope in scopes
     ]
 
 
-def _renamed(settings: Settings) -> list[Check]:
-    """Where facts of the project that somebody is in lie under a name that it had before: they seem to be lost."""
-    person = project_detection.user_home()
-    if settings.project is not None or person is None:
+def _check_renamed_project(settings: Settings) -> list[Check]:
+    """Report facts that seem lost because they are stored under an earlier name of the current project."""
+    home = project_detection.user_home()
+    if settings.project is not None or home is None:
         return []
-    now, location = default_project(settings, None), locate_project(settings, current_folder())
-    names = (location.name, *location.elsewhere, *project_detection.earlier_names(current_folder(), home=person))
-    before = [name for name in names if name != now]
+    current, location = default_project(settings, None), locate_project(settings, current_folder())
+    names = (location.name, *location.elsewhere, *project_detection.earlier_names(current_folder(), home=home))
+    earlier_names = [name for name in names if name != current]
     try:
         facts = (
             {project.name: project.facts for project in call_operation(settings, ListProjects()).projects}
-            if before
+            if earlier_names
             else {}
         )
     except CortexError:
-        return []  # that the memory cannot be asked is said already
-    old = next((name for name in before if facts.get(name)), None)
+        return []  # `_check_database` has already reported the error
+    old = next((name for name in earlier_names if facts.get(name)), None)
     if old is None:
         return []
-    joining = " --join" if now in facts else ""
-    mending = f"`cortex project rename {shlex.join((old, now))}{joining}`"
-    told = f"this is {now!r}; {counted(facts[old], 'fact')} lie under its earlier name {old!r}"
-    return [Check(name="project", ok=True, found=told, hint=mending)]
+    join_option = " --join" if current in facts else ""
+    rename_command = f"`cortex project rename {shlex.join((old, current))}{join_option}`"
+    message = f"the project is {current!r}, but its earlier name {old!r} still has {counted(facts[old], 'fact')}"
+    return [Check(name="project", ok=True, found=message, hint=rename_command)]
 
 
-def _hosts(settings: Settings) -> list[Check]:
-    """What there is to say of hosts here; nothing where Cortex is in none."""
-    found = (
+def _check_clients(settings: Settings) -> list[Check]:
+    """Check the clients on this machine that Cortex is installed in, and their hooks."""
+    installed = (
         []
         if project_detection.user_home() is None
         else find_installed.find_installed(settings.home, config_paths.this_machine())
     )
-    checks = asyncio.run(self_test.check(found))
-    if noted := error_log.read_lines(settings.home):
-        # It may be long past: what is wrong now is found by trying.
-        told = f"the last trouble was at {noted[-1]}"
-        checks.append(Check(name="hooks", ok=True, found=told, hint=f"{error_log.log_path(settings.home)} has it all"))
+    checks = asyncio.run(self_test.check(installed))
+    if errors := error_log.read_lines(settings.home):
+        # The error may be old, so it does not fail the check. The self-test above finds current problems.
+        message = f"last error: {errors[-1]}"
+        checks.append(Check(name="hooks", ok=True, found=message, hint=f"see {error_log.log_path(settings.home)}"))
     if stuck := save_queue.count_stuck_rules(settings.home):
-        told = f"{counted(stuck, 'rule')} from your prompts could not be stored yet"
+        message = f"{counted(stuck, 'rule')} from your prompts could not be stored yet"
         checks.append(
-            Check(name="rules", ok=False, found=told, hint="fix the hooks' trouble, then `cortex hook --waiting`")
+            Check(name="rules", ok=False, found=message, hint="fix the hook errors, then run `cortex hook --waiting`")
         )
     if settings.url is None:
         return checks

@@ -1,4 +1,4 @@
-"""`cortex export` and `cortex import` of encrypted exports: the usual operations, on a private temporary copy."""
+"""Encrypted export and import, which run the usual operations on a private temporary copy."""
 
 from contextlib import ExitStack
 from pathlib import Path
@@ -22,7 +22,7 @@ from cortex.ops.transfer.import_request import ImportFiles
 def export_encrypted(request: ExportFacts, given: Globals, passphrase_file: BinaryIO | None) -> int:
     """Export to the file, folder or URL in `request.output`, and print the report."""
     if request.output is None:
-        raise Invalid("an encrypted export needs --output", "give a file, a folder or s3://BUCKET/PREFIX/")
+        raise Invalid("an encrypted export needs --output", "pass a file, a folder or s3://BUCKET/PREFIX/")
     request.check()
     settings = load(given).settings
     passphrase = read_passphrase(settings, passphrase_file, confirm=True)
@@ -38,7 +38,7 @@ def export_encrypted(request: ExportFacts, given: Globals, passphrase_file: Bina
 
 
 def is_encrypted_source(source: str) -> bool:
-    """Whether it is in a bucket, an encrypted file, or a folder with numbered exports and no plain files."""
+    """Check whether the source is an S3 URL, an encrypted file, or a folder that holds only encrypted exports."""
     path = Path(source)
     if source.lower().startswith("s3:") or is_archive(path):
         return True
@@ -51,7 +51,7 @@ def is_encrypted_source(source: str) -> bool:
 def import_encrypted(request: ImportFiles, given: Globals, passphrase_file: BinaryIO | None, *, watch: bool) -> int:
     """Import the encrypted export in `request.paths`, and print the report."""
     if watch or len(request.paths) > 1:
-        raise Invalid("an encrypted export is imported by itself", "leave out other paths and --watch")
+        raise Invalid("cannot import an encrypted export with other paths or --watch", "pass only the export")
     settings = load(given).settings
     passphrase = read_passphrase(settings, passphrase_file, confirm=False)
     with ExitStack() as stack:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class ExportCommand(OperationCommand):
-    """The operation's command. Encryption and storage happen on this machine, also when a node exports."""
+    """The export operation, plus encryption and storage, which happen on this machine even with --url."""
 
     def _options(self) -> list[click.Parameter]:
         about = "Encrypt with the backup passphrase. An --output of s3://BUCKET/PREFIX/ is always encrypted."

@@ -1,4 +1,4 @@
-"""`cortex retract`, `forget` and their forms for many facts: on a terminal they show what would go, and ask."""
+"""The `cortex retract` and `cortex forget` commands and their bulk forms, which ask before removing facts."""
 
 import sys
 from typing import NamedTuple, cast
@@ -32,12 +32,14 @@ class _Removal(NamedTuple):
     with_yes: str
 
 
-_ERASE = _Removal(forget_many, "Erase {} for good? This cannot be undone.", "nothing was erased", "erases {} for good")
-_RETRACT = _Removal(retract_many, "Retract {}? The history stays.", "nothing was retracted", "retracts {}")
+_ERASE = _Removal(
+    forget_many, "Permanently erase {}? This cannot be undone.", "nothing was erased", "permanently erase {}"
+)
+_RETRACT = _Removal(retract_many, "Retract {}? The history is preserved.", "nothing was retracted", "retract {}")
 
 
 class RemoveCommand(OperationCommand):
-    """`retract` or `forget`. Facts named by id go without a question where there is no terminal."""
+    """The `retract` or `forget` command. Without a terminal, facts selected by id need no confirmation."""
 
     def _arguments(self) -> list[click.Parameter]:
         (ids,) = super()._arguments()
@@ -47,39 +49,35 @@ class RemoveCommand(OperationCommand):
     def _options(self) -> list[click.Parameter]:
         return [
             *super()._options(),
-            click.Option(["--tag", "tags"], multiple=True, help="Instead of ID: facts with this tag. May be repeated."),
-            click.Option(["--source"], help="Instead of ID: facts with exactly this source."),
+            click.Option(["--tag", "tags"], multiple=True, help="Select facts with this tag. May be repeated."),
+            click.Option(["--source"], help="Select facts with exactly this source."),
+            click.Option(["--type", "types"], multiple=True, help="Select facts of this type. May be repeated."),
+            click.Option(["--agent"], help="Select facts by this agent. `codex` includes `codex@laptop`."),
             click.Option(
-                ["--type", "types"], multiple=True, help="Instead of ID: facts of this type. May be repeated."
+                ["--since"], metavar="TIME", help="Select facts dated at or after this time, such as 7d (ago)."
             ),
-            click.Option(["--agent"], help="Instead of ID: facts by this agent. `codex` includes `codex@laptop`."),
-            click.Option(
-                ["--since"], metavar="TIME", help="Instead of ID: facts dated from then on, such as 7d (ago)."
-            ),
-            click.Option(["--until"], metavar="TIME", help="Instead of ID: facts dated up to then, that day included."),
-            click.Option(["--all", "whole_project"], is_flag=True, help="Instead of ID: every fact of the project."),
-            click.Option(["--all-projects"], is_flag=True, help="With a filter such as --tag: in every project."),
-            click.Option(["--yes"], is_flag=True, help="Do not ask."),
+            click.Option(["--until"], metavar="TIME", help="Select facts dated up to this time. A date is inclusive."),
+            click.Option(["--all", "whole_project"], is_flag=True, help="Select every fact in the project."),
+            click.Option(["--all-projects"], is_flag=True, help="Apply a filter such as --tag to every project."),
+            click.Option(["--yes"], is_flag=True, help="Do not ask for confirmation."),
         ]
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
         given, yes = globals_of(ctx), ctx.params.pop("yes")
-        # An empty value stays in, so that `--agent "$UNSET"` is refused instead of ignored.
+        # Empty strings are passed on, so that `--agent "$UNSET"` is rejected instead of ignored.
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
         if not ids and given.project is not None and not selector:
             if yes:  # `forget $ID --project P --yes` with an empty variable must not empty the project
-                raise Invalid(
-                    "no facts are chosen", "give ids or a filter such as --tag; add --all for the whole project"
-                )
+                raise Invalid("no facts selected", "pass ids, a filter such as --tag, or --all for the whole project")
             selector["whole_project"] = True
         if len(ids) <= 1 and not selector:
-            return super()._run(**options) if yes or not _may_ask(given) else self._remove_one(self.read(ctx), given)
+            return super()._run(**options) if yes or not _can_prompt(given) else self._remove_one(self.read(ctx), given)
         if ctx.params.get("if_revision") is not None:
-            raise Invalid("--if-revision is for one fact", "leave it out, or give one id")
-        data = {**selector, "ids": ids, "project": given.project, "yes": yes or bool(ids and not _may_ask(given))}
-        return _remove_many(_removal_of(self.operation).many, data, given)
+            raise Invalid("--if-revision applies to a single fact", "omit it, or pass exactly one id")
+        data = {**selector, "ids": ids, "project": given.project, "yes": yes or bool(ids and not _can_prompt(given))}
+        return _remove_many(_choose_removal(self.operation).many, data, given)
 
     def _remove_one(self, data: dict[str, object], given: Globals) -> int:
         settings = load(given).settings
@@ -87,13 +85,13 @@ class RemoveCommand(OperationCommand):
         text = fact.content[:SHOWN_TEXT_CHARS] + "…" * (len(fact.content) > SHOWN_TEXT_CHARS)
         heading = f"{short(fact.id)}  {terminal.one_line(fact.project)}  {counted(fact.revision, 'revision')}"
         terminal.say([heading, *terminal.block(text, "  | ")])
-        if not _confirm(_removal_of(self.operation), "this fact"):
+        if not _confirm(_choose_removal(self.operation), "this fact"):
             return exit_codes.REFUSED
         return print_result(call_operation(settings, decode(self.operation, data | {"id": fact.id})), as_json=False)
 
 
 class RemoveManyCommand(OperationCommand):
-    """Retracts or erases many facts once a person has agreed, or with `--yes`."""
+    """A command that retracts or erases many facts after a confirmation or with `--yes`."""
 
     def _run(self, **_options: object) -> int:
         ctx = click.get_current_context()
@@ -107,10 +105,10 @@ def _remove_many(operation: Operation, data: dict[str, object], given: Globals) 
     code = print_result(result, as_json=given.json)
     if request.yes or not result.facts:
         return code
-    removal, count = _removal_of(operation), counted(result.facts, "fact")
-    if not _may_ask(given):
+    removal, count = _choose_removal(operation), counted(result.facts, "fact")
+    if not _can_prompt(given):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
-        terminal.note([f"{removal.declined}: {flags} {removal.with_yes.format(count)}"])
+        terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])
         return exit_codes.REFUSED
     if not _confirm(removal, count):
         return exit_codes.REFUSED
@@ -118,17 +116,17 @@ def _remove_many(operation: Operation, data: dict[str, object], given: Globals) 
     return print_result(call_operation(settings, confirmed), as_json=False)
 
 
-def _removal_of(operation: Operation) -> _Removal:
+def _choose_removal(operation: Operation) -> _Removal:
     return _RETRACT if operation.name.startswith("fact.retract") else _ERASE
 
 
-def _may_ask(given: Globals) -> bool:
-    """A script that reads the output is not asked, even if it was started from a terminal."""
+def _can_prompt(given: Globals) -> bool:
+    """Check whether to prompt. Never prompt if a script reads the output, even one started from a terminal."""
     return terminal.is_interactive() and terminal.is_terminal(sys.stdout) and not given.json
 
 
-def _confirm(removal: _Removal, what: str) -> bool:
-    agreed = terminal.confirm(removal.question.format(what))
+def _confirm(removal: _Removal, selection: str) -> bool:
+    agreed = terminal.confirm(removal.question.format(selection))
     if not agreed:
         terminal.note([removal.declined])
     return agreed

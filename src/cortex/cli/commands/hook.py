@@ -1,4 +1,4 @@
-"""`cortex hook`, as the help shows it. Hosts are answered by `cortex.__main__`, before click is imported."""
+"""The help entry for `cortex hook`. `cortex.__main__` runs real hook calls before click is imported."""
 
 from typing import NoReturn
 
@@ -11,15 +11,15 @@ from cortex.integrations.hooks import command
 @click.command(cls=CommandLine, remote=True)
 @click.argument("host")
 @click.argument("event")
-@click.option(command.CODE, is_flag=True, help="Also give a map of the code at the start of a session.")
+@click.option(command.CODE, is_flag=True, help="Also print a map of the code when a session starts.")
 @click.pass_context
 def hook(ctx: click.Context, host: str, event: str, *, code: bool) -> NoReturn:
-    """Answer an event of the program in which an agent works.
+    """Handle a hook event from an AI tool such as Claude Code.
 
-    `cortex install --hooks` has that program run this: it tells on standard input what happened, and is told what the
-    model is to know, or nothing. It always ends well; what went wrong stands in `hooks/trouble.log` in Cortex's folder.
+    `cortex install --hooks` configures the tool to run this command. It reads the event from standard input and prints
+    any context for the model. It always succeeds, and logs errors to `hooks/trouble.log` in Cortex's home folder.
 
-    `cortex hook --waiting` saves what earlier hooks left to be saved, now.
+    Run `cortex hook --waiting` to save the items that earlier hooks have queued.
     """
     options = [f"--{name}={value}" for name, value in globals_of(ctx).flags.items()]
     command.run([host, event, *options, *([command.CODE] if code else [])])

@@ -1,4 +1,4 @@
-"""`cortex import --discover`: what agents and people wrote down on this machine, shown first, then imported."""
+"""The `cortex import --discover` command, which finds notes on this machine, previews them and imports them."""
 
 import itertools
 import tempfile
@@ -29,7 +29,7 @@ from cortex.settings import Settings, project_detection
 
 
 class DiscoveredImport(Struct, frozen=True, kw_only=True):
-    """A file that was found, the project that it belongs to, and what came or would come of it."""
+    """A discovered file, its project, and the actual or planned result of importing it."""
 
     kind: str
     project: str
@@ -37,7 +37,7 @@ class DiscoveredImport(Struct, frozen=True, kw_only=True):
 
 
 class Discovery(Struct, frozen=True, kw_only=True):
-    """What was found on this machine. Unless `imported`, it is a plan: nothing was changed."""
+    """The files found on this machine. If `imported` is false, this is a preview and nothing was changed."""
 
     imported: bool
     files: list[DiscoveredImport]
@@ -45,89 +45,89 @@ class Discovery(Struct, frozen=True, kw_only=True):
 
     @property
     def changes(self) -> int:
-        """How many facts are stored, are revised or end."""
+        """The number of facts that are stored, revised or ended."""
         return sum(each.file.stored + each.file.revised + each.file.ended for each in self.files)
 
     @property
     def exit_code(self) -> int:
-        """1 when there is something to import and it was not, or something was lost."""
+        """1 if pending changes were not imported or some content could not be read, otherwise 0."""
         lost = any(each.file.failed for each in self.files) or any(each.unread for each in self.passed_over)
         return 1 if (self.changes and not self.imported) or lost else 0
 
 
 def discover(given: Globals, *, yes: bool | None, watch: bool, allow_secret: bool) -> int:
-    """Show what there is, import it once somebody says so, and go on with what changes where that is asked for.
+    """Preview the discovered files, import them after a confirmation, and optionally watch them for changes.
 
-    `yes` says so beforehand; where it is None, nobody is asked and it stays a plan.
+    `yes` skips the confirmation. If it is None, only print the preview.
     """
     settings = load(given).settings
-    here = document_names.naming_context(current_folder(), follow_project(settings), shared=settings.url is not None)
-    found, passed = discovery.discover(here)
-    marks = watch_files.file_stamps(each.path for each in found)
-    result = _taken_in(settings, found, passed, here, dry_run=True, allow_secret=allow_secret)
+    naming = document_names.naming_context(current_folder(), follow_project(settings), shared=settings.url is not None)
+    discovered, skipped = discovery.discover(naming)
+    stamps = watch_files.file_stamps(each.path for each in discovered)
+    result = _import_discovered(settings, discovered, skipped, naming, dry_run=True, allow_secret=allow_secret)
     if yes is None:
-        _show(result, as_json=given.json)
+        _print_discovery(result, as_json=given.json)
         return 0
     if result.changes and not yes:
-        _show(result, as_json=given.json)
-        if given.json or not (terminal.is_interactive() and terminal.confirm("Import this?")):
-            terminal.note(["nothing was imported: `cortex import --discover --yes` does it"])
+        _print_discovery(result, as_json=given.json)
+        if given.json or not (terminal.is_interactive() and terminal.confirm("Import these files?")):
+            terminal.note(["nothing was imported: run `cortex import --discover --yes` to import these files"])
             return result.exit_code
-    told = result.changes and not yes
+    was_previewed = result.changes and not yes
     if result.changes:
-        result = _taken_in(settings, found, passed, here, dry_run=False, allow_secret=allow_secret)
-    _show(structs.replace(result, passed_over=[]) if told else result, as_json=given.json)
+        result = _import_discovered(settings, discovered, skipped, naming, dry_run=False, allow_secret=allow_secret)
+    _print_discovery(structs.replace(result, passed_over=[]) if was_previewed else result, as_json=given.json)
     if not watch:
         return result.exit_code
 
-    def take_in(paths: Collection[Path]) -> None:
-        found, passed = discovery.discover(here)
+    def import_changed(paths: Collection[Path]) -> None:
+        discovered, skipped = discovery.discover(naming)
         # A decision record can supersede the others in its folder.
-        folders = {each.path.parent for each in found if each.path in paths and each.kind == "decision"}
-        changed = [each for each in found if each.path in paths or each.path.parent in folders]
-        result = _taken_in(settings, changed, passed, here, dry_run=False, allow_secret=allow_secret)
+        folders = {each.path.parent for each in discovered if each.path in paths and each.kind == "decision"}
+        changed = [each for each in discovered if each.path in paths or each.path.parent in folders]
+        result = _import_discovered(settings, changed, skipped, naming, dry_run=False, allow_secret=allow_secret)
         if result.files:
-            _show(structs.replace(result, passed_over=[]), as_json=given.json)
+            _print_discovery(structs.replace(result, passed_over=[]), as_json=given.json)
 
-    watch_files.watch(marks, lambda: [each.path for each in discovery.discover(here)[0]], take_in)
+    watch_files.watch(stamps, lambda: [each.path for each in discovery.discover(naming)[0]], import_changed)
     return 0
 
 
-def _taken_in(
+def _import_discovered(
     settings: Settings,
-    found: Sequence[Discovered],
-    passed: Sequence[SkippedFile],
-    here: NamingContext,
+    discovered: Sequence[Discovered],
+    skipped: Sequence[SkippedFile],
+    naming: NamingContext,
     *,
     dry_run: bool,
     allow_secret: bool,
 ) -> Discovery:
-    """Import files, those of a project and a format with one request. What has nothing to say is passed over.
+    """Import the files, in batches that share a project and a format. Skip files that contain no facts.
 
-    What files said that are gone, or `passed` over now, ends, there and in `user`.
+    Also end the facts of files that were deleted or are now skipped, in the current project and in `user`.
     """
     files: list[DiscoveredImport] = []
-    over = list(passed)
-    with _memory(settings, dry_run=dry_run) as chosen:
-        for _, group in itertools.groupby(sorted(found, key=_together), key=_together):
-            same = list(group)
-            for start in range(0, len(same), limits.IMPORT_FILES_MAX):
-                some = same[start : start + limits.IMPORT_FILES_MAX]
-                files += _asked(chosen, some, over, dry_run=dry_run, allow_secret=allow_secret)
+    all_skipped = list(skipped)
+    with _choose_database(settings, dry_run=dry_run) as target:
+        for _, group in itertools.groupby(sorted(discovered, key=_get_batch_key), key=_get_batch_key):
+            similar = list(group)
+            for start in range(0, len(similar), limits.IMPORT_FILES_MAX):
+                batch = similar[start : start + limits.IMPORT_FILES_MAX]
+                files += _import_batch(target, batch, all_skipped, dry_run=dry_run, allow_secret=allow_secret)
         has_memory = settings.url is not None or settings.db.exists()
-        for project in dict.fromkeys((here.project, project_detection.USER)) if has_memory else ():
-            files += _ended(chosen, passed, structs.replace(here, project=project), dry_run=dry_run)
+        for project in dict.fromkeys((naming.project, project_detection.USER)) if has_memory else ():
+            files += _end_missing_documents(target, skipped, structs.replace(naming, project=project), dry_run=dry_run)
     files.sort(key=lambda each: (each.project == project_detection.USER, each.project))
-    return Discovery(imported=not dry_run, files=files, passed_over=over)
+    return Discovery(imported=not dry_run, files=files, passed_over=all_skipped)
 
 
-def _together(each: Discovered) -> tuple[bool, str, str]:
-    return each.project == project_detection.USER, each.project, each.format
+def _get_batch_key(file: Discovered) -> tuple[bool, str, str]:
+    return file.project == project_detection.USER, file.project, file.format
 
 
 @contextmanager
-def _memory(settings: Settings, *, dry_run: bool) -> Iterator[Settings]:
-    """The memory to ask. Where there is none yet, a plan is made with an empty one that goes again."""
+def _choose_database(settings: Settings, *, dry_run: bool) -> Iterator[Settings]:
+    """Yield the settings to import with. A preview uses a temporary database if none exists yet."""
     if not dry_run or settings.url is not None or settings.db.exists():
         yield settings
         return
@@ -135,13 +135,13 @@ def _memory(settings: Settings, *, dry_run: bool) -> Iterator[Settings]:
         yield structs.replace(settings, db=Path(folder) / "empty.db", node_key=None)
 
 
-def _asked(
-    settings: Settings, same: Sequence[Discovered], over: list[SkippedFile], *, dry_run: bool, allow_secret: bool
+def _import_batch(
+    settings: Settings, batch: Sequence[Discovered], skipped: list[SkippedFile], *, dry_run: bool, allow_secret: bool
 ) -> Iterator[DiscoveredImport]:
     request = ImportFiles(
-        paths=[str(each.path) for each in same],
-        format=same[0].format,
-        project=same[0].project,
+        paths=[str(each.path) for each in batch],
+        format=batch[0].format,
+        project=batch[0].project,
         end_missing=True,
         dry_run=dry_run,
         allow_secret=allow_secret,
@@ -149,74 +149,80 @@ def _asked(
     try:
         report = call_operation(settings, request)
     except Forbidden as error:
-        over += [SkippedFile(path=str(each.path), reason=error.message) for each in same]
+        skipped += [SkippedFile(path=str(each.path), reason=error.message) for each in batch]
         return
-    for each, file in zip(same, report.files, strict=True):
+    for each, file in zip(batch, report.files, strict=True):
         if file.stored or file.revised or file.duplicates or file.lost or file.ended or file.error:
             yield DiscoveredImport(kind=each.kind, project=each.project, file=file)
         else:
-            nothing = "no heading speaks of decisions" if each.format == "decisions" else "it says nothing"
-            reason = file.skips[0].reason if file.skips and each.format != "decisions" else nothing
-            over.append(SkippedFile(path=str(each.path), reason=reason))
+            default_reason = (
+                "it has no heading about decisions" if each.format == "decisions" else "it contains no facts"
+            )
+            reason = file.skips[0].reason if file.skips and each.format != "decisions" else default_reason
+            skipped.append(SkippedFile(path=str(each.path), reason=reason))
 
 
-def _ended(
-    settings: Settings, passed: Sequence[SkippedFile], here: NamingContext, *, dry_run: bool
+def _end_missing_documents(
+    settings: Settings, skipped: Sequence[SkippedFile], naming: NamingContext, *, dry_run: bool
 ) -> Iterator[DiscoveredImport]:
-    """End what files said that are gone, or that have nothing of their own to say any more."""
+    """End the facts of files that were deleted or are now skipped."""
     cursor: str | None = None
     while True:
         try:
-            page = call_operation(settings, ListDocuments(project=here.project, cursor=cursor))
-            places = discovery.vanished_documents([each.name for each in page.documents], passed, here)
-            request = EndDocuments(names=list(places), project=here.project, dry_run=dry_run, missing=True)
-            ended = call_operation(settings, request).documents if places else []
+            page = call_operation(settings, ListDocuments(project=naming.project, cursor=cursor))
+            paths = discovery.vanished_documents([each.name for each in page.documents], skipped, naming)
+            request = EndDocuments(names=list(paths), project=naming.project, dry_run=dry_run, missing=True)
+            ended = call_operation(settings, request).documents if paths else []
         except Forbidden:
-            return  # nothing of it was imported with this key
+            return  # this API key cannot have imported anything into the project
         for each in ended:
-            yield _told(each, places[each.name], here.project)
+            yield _report_ended(each, paths[each.name], naming.project)
         if page.next is None:
             return
         cursor = page.next
 
 
-def _told(ended: ImportedDocument, path: Path, project: str) -> DiscoveredImport:
+def _report_ended(ended: ImportedDocument, path: Path, project: str) -> DiscoveredImport:
     file = report_unread(str(path), "markdown", ended=ended.facts)
     return DiscoveredImport(kind="passed over now" if path.exists() else "gone", project=project, file=file)
 
 
-def _show(found: Discovery, *, as_json: bool) -> None:
+def _print_discovery(result: Discovery, *, as_json: bool) -> None:
     if as_json:
-        print_result(found, as_json=True)
+        print_result(result, as_json=True)
     else:
-        terminal.say(_lines(found))
+        terminal.say(_format_discovery(result))
 
 
-def _lines(found: Discovery) -> Iterator[str]:
-    """Each file with what comes of it, what is passed over and why, and the sum."""
-    dry_run = not found.imported
-    for project, group in itertools.groupby(found.files, key=lambda each: each.project):
+def _format_discovery(result: Discovery) -> Iterator[str]:
+    """Yield each file with its result, then the skipped files with reasons, then the total."""
+    dry_run = not result.imported
+    for project, group in itertools.groupby(result.files, key=lambda each: each.project):
         yield f"into {one_line(project)}:"
         for each in group:
             counts = imports.counts(each.file, dry_run=dry_run)
-            yield f"  {one_line(_shown(each.file.path))}  {one_line(each.kind)}  {counts}"
+            yield f"  {one_line(_shorten_path(each.file.path))}  {one_line(each.kind)}  {counts}"
             yield from (f"  {line}" for line in imports.remarks(each.file))
-    if found.passed_over:
-        yield "passed over:"
-    yield from (f"  {one_line(_shown(each.path))}: {one_line(each.reason)}" for each in found.passed_over)
-    if dry_run and not found.changes:
-        yield "nothing to import: all that was found is there already" if found.files else "nothing to import was found"
+    if result.passed_over:
+        yield "skipped:"
+    yield from (f"  {one_line(_shorten_path(each.path))}: {one_line(each.reason)}" for each in result.passed_over)
+    if dry_run and not result.changes:
+        yield (
+            "nothing to import: all discovered files are already imported"
+            if result.files
+            else "no files found to import"
+        )
         return
-    ended = sum(each.file.ended for each in found.files)
-    stored = sum(each.file.stored + each.file.revised for each in found.files)
-    said = f"{counted(stored, 'fact')} {'to import' if dry_run else 'imported'}"
-    over = f", {ended} {'to end' if dry_run else 'ended'}, since what said them is gone" if ended else ""
-    yield f"{said} from {counted(len(found.files), 'file')}{over}"
+    ended = sum(each.file.ended for each in result.files)
+    stored = sum(each.file.stored + each.file.revised for each in result.files)
+    total = f"{counted(stored, 'fact')} {'to import' if dry_run else 'imported'}"
+    ended_note = f", {ended} {'to end' if dry_run else 'ended'} because their source is gone" if ended else ""
+    yield f"{total} from {counted(len(result.files), 'file')}{ended_note}"
 
 
-def _shown(path: str) -> str:
-    """A path as a person would write it here."""
-    for base, before in ((current_folder(), ""), (project_detection.user_home(), "~/")):
+def _shorten_path(path: str) -> str:
+    """Return the path relative to the working directory or the home folder, if it is inside one of them."""
+    for base, prefix in ((current_folder(), ""), (project_detection.user_home(), "~/")):
         if base is not None and Path(path).is_relative_to(base):
-            return f"{before}{Path(path).relative_to(base).as_posix()}"
+            return f"{prefix}{Path(path).relative_to(base).as_posix()}"
     return path

@@ -1,4 +1,4 @@
-"""`cortex import FOLDER`: a plan first when it is much, and `--watch`."""
+"""Folder imports: the confirmation for large folders, and `--watch`."""
 
 import os
 from collections.abc import Collection, Sequence
@@ -26,28 +26,28 @@ IMPORT_PLAN_BYTES = 20 << 20
 
 
 def confirm_plan(paths: Sequence[str], *, ask: bool) -> bool:
-    """Say what large folders hold. Returns whether to go on; only a person at a terminal is asked."""
+    """Print the size of a large import and return whether to continue. Ask only at a terminal."""
     listings = {path: FolderListing(Path(path)) for path in filter(os.path.isdir, paths)}
     stamps = watch_files.file_stamps(file for listing in listings.values() for file in listing.files)
     size = sum(stamp.size for stamp in stamps.values() if stamp)
     if len(stamps) <= IMPORT_PLAN_FILES and size <= IMPORT_PLAN_BYTES:
         return True
-    passed = [each for listing in listings.values() for each in listing.passed_over]
+    skipped = [each for listing in listings.values() for each in listing.passed_over]
     plan = f"plan: read {counted(len(stamps), 'file')} ({size / 1e6:.1f} MB) in {', '.join(listings)}"
-    terminal.note([terminal.one_line(f"{plan}, pass over {len(passed)}; --dry-run shows what would come of them")])
+    terminal.note([terminal.one_line(f"{plan}, skip {len(skipped)}; pass --dry-run for a preview")])
     if not ask or not terminal.is_interactive():
         return True
-    terminal.note(imports.passed_over(passed))
-    if terminal.confirm("Import this?"):
+    terminal.note(imports.passed_over(skipped))
+    if terminal.confirm("Import these files?"):
         return True
     terminal.note(["nothing was imported"])
     return False
 
 
 def watch_paths(request: ImportFiles, given: Globals) -> int:
-    """Import files and folders, then keep the memory in step with them until the process is stopped."""
+    """Import files and folders, then import their changes until the process is stopped."""
     if request.dry_run or request.name or not STANDARD_INPUT.isdisjoint(request.paths):
-        raise Invalid("--watch does not go with standard input, --name or --dry-run", "leave one of them out")
+        raise Invalid("cannot combine --watch with standard input, --name or --dry-run", "omit one of them")
     settings = load(given).settings
     if request.project is None:
         follow_project(settings)
@@ -60,17 +60,17 @@ def watch_paths(request: ImportFiles, given: Globals) -> int:
 
     def import_changed(changed: Collection[Path]) -> None:
         if missing := [folder for folder in folders if not os.access(folder, os.R_OK)]:
-            # A disk that was taken out has not deleted its notes.
-            raise Invalid(f"the folder {missing[0]} is not there", "put it back")
+            # The folder may be on an unmounted disk, so its files must not be treated as deleted.
+            raise Invalid(f"cannot read the folder {missing[0]}", "restore it, or mount its disk")
         present = [str(path) for path in list_files() if path in changed and os.access(path, os.F_OK)]
-        # Deleted files, decision records and files that may be settings are judged as part of their folder.
-        alone = len(present) == len(changed) <= limits.IMPORT_FILES_MAX and all(map(is_markdown, present))
-        alone = alone and all(map(str.isprintable, present))
-        alone = alone and not any(is_record_name(path.as_posix()) for path in changed)
-        report = call_operation(settings, structs.replace(request, paths=present) if alone else request)
-        news = [file for file in report.files if file.stored or file.revised or file.ended or file.failed]
-        if news:
-            print_result(sum_reports(report.project, news, [], dry_run=False), as_json=given.json)
+        # Deleted files, decision records and possible settings files can only be handled by importing the whole folder.
+        can_import_singly = len(present) == len(changed) <= limits.IMPORT_FILES_MAX and all(map(is_markdown, present))
+        can_import_singly = can_import_singly and all(map(str.isprintable, present))
+        can_import_singly = can_import_singly and not any(is_record_name(path.as_posix()) for path in changed)
+        report = call_operation(settings, structs.replace(request, paths=present) if can_import_singly else request)
+        changed_files = [file for file in report.files if file.stored or file.revised or file.ended or file.failed]
+        if changed_files:
+            print_result(sum_reports(report.project, changed_files, [], dry_run=False), as_json=given.json)
 
     stamps = watch_files.file_stamps(list_files())
     code = print_result(call_operation(settings, request), as_json=given.json)

@@ -1,4 +1,4 @@
-"""`cortex install` and `cortex uninstall`: Cortex in the configuration of the programs in which agents work."""
+"""The `cortex install` and `cortex uninstall` commands, which edit the configuration of AI tools."""
 
 import asyncio
 import sys
@@ -47,7 +47,7 @@ from cortex.settings import Loaded, Settings, project_detection
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
 _NO_CHOICES = Choices(hooks=None, no_keep=False, skill=False, code=False, allow_tools=None, follow_memory=None)
-_DRY_RUN = click.option("--dry-run", is_flag=True, help="Only show what would be written.")
+_DRY_RUN = click.option("--dry-run", is_flag=True, help="Show the changes without writing them.")
 
 
 @click.command(cls=CommandLine)
@@ -55,15 +55,15 @@ _DRY_RUN = click.option("--dry-run", is_flag=True, help="Only show what would be
     "--client",
     multiple=True,
     type=_CLIENTS,
-    help="The program in which your agent works; may be repeated.  [default: those found]",
+    help="The AI tool to connect. May be repeated.  [default: all that are detected]",
 )
 @click.option(
-    "--scope", type=_SCOPES, default="user", help="For all your projects, or for this one alone.  [default: user]"
+    "--scope", type=_SCOPES, default="user", help="Install for all your projects or only this one.  [default: user]"
 )
 @click.option(
-    "--hooks/--no-hooks", default=None, help="Add what matters to sessions and prompts, and keep what happened."
+    "--hooks/--no-hooks", default=None, help="Add relevant facts to prompts, and save the outcome of sessions."
 )
-@click.option("--no-keep", is_flag=True, help="With --hooks: tell sessions what matters, and keep nothing of them.")
+@click.option("--no-keep", is_flag=True, help="Install hooks that add facts but save nothing from sessions.")
 @click.option(
     "--allow-tools/--no-allow-tools",
     default=None,
@@ -72,12 +72,12 @@ _DRY_RUN = click.option("--dry-run", is_flag=True, help="Only show what would be
 @click.option(
     "--follow-memory/--no-follow-memory",
     default=None,
-    help="Show what Claude Code and Codex remember to your other clients. Implies --hooks.",
+    help="Share the notes of Claude Code and Codex with your other clients. Implies --hooks.",
 )
-@click.option("--skill", is_flag=True, help="Write a skill, which tells the model when to use the memory.")
-@click.option("--code", is_flag=True, help="Add code memory: its tools, a map at the start, and notes after edits.")
-@click.option("--git-merge", is_flag=True, help="Make git merge files by their syntax. Alone, it connects no client.")
-@click.option("--yes", is_flag=True, help="Connect without asking. This allows no tools and follows no folders.")
+@click.option("--skill", is_flag=True, help="Install a skill that tells the model when to use Cortex.")
+@click.option("--code", is_flag=True, help="Add code memory: its tools, a code map, and notes after edits.")
+@click.option("--git-merge", is_flag=True, help="Install the syntax-aware git merge driver. Alone, it skips clients.")
+@click.option("--yes", is_flag=True, help="Connect without asking. Does not imply --allow-tools or --follow-memory.")
 @_DRY_RUN
 @click.pass_context
 def install(
@@ -95,11 +95,11 @@ def install(
     yes: bool,
     dry_run: bool,
 ) -> int:
-    """Connect Cortex to the program in which your agent works.
+    """Connect Cortex to your AI tools.
 
-    Writes Cortex into that program's configuration and leaves all else there as it is. `cortex uninstall` puts every
-    file back as it was. Without --client it finds the programs on this machine. At a terminal it asks before it adds
-    hooks, allows tools or follows memory folders. Installing again keeps your earlier choices.
+    Adds Cortex to each tool's configuration and changes nothing else. `cortex uninstall` restores the files. Without
+    --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, allows tools or
+    follows memory folders. Installing again preserves your earlier choices.
     """
     given, choices = globals_of(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
     loaded = load(given)
@@ -108,42 +108,45 @@ def install(
     git_config = git_driver.plan_driver(scope) if git_merge else None
     if git_merge and not client and choices == _NO_CHOICES:
         if not dry_run:
-            _keep_program(home)
+            _copy_cached_program(home)
         return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), given)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
-    named = _named(loaded)
-    # One client that is named is refused a part that it lacks; of several, each gets the parts that it has.
-    fit = _apply_no_keep_to_server if len(client) == 1 else _supported
-    plans = [make_plan(host, scope, home, named, fit(host, choices)) for host in hosts]
+    overrides = _collect_overrides(loaded)
+    # An option that a client does not support is an error if only that client was named. Otherwise it is dropped for
+    # that client.
+    adapt_choices = _apply_no_keep_to_server if len(client) == 1 else _drop_unsupported_choices
+    plans = [make_plan(host, scope, home, overrides, adapt_choices(host, choices)) for host in hosts]
     if dry_run:
-        return print_installed([*_install_driver(git_config, loaded, dry_run=True), *map(_preview, plans)], given)
+        return print_installed([*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], given)
     shown: set[PlanItem] = set()
     if not (yes or given.json) and terminal.is_interactive():
         if not (client or confirm_clients(plans, shown)):
             terminal.note(["nothing was written"])
             return 0
-        plans = ask_for_consent(plans, lambda plan, answers: make_plan(plan.host, scope, home, named, answers), shown)
+        plans = ask_for_consent(
+            plans, lambda plan, answers: make_plan(plan.host, scope, home, overrides, answers), shown
+        )
     elif not (yes or client):
         titles = ", ".join(host.title for host in hosts)
-        hint = "add --yes to connect what was found, or choose with --client"
-        raise Invalid(f"found {titles}, and cannot ask here", hint)
-    _keep_program(home)
+        hint = "pass --yes to connect them, or choose with --client"
+        raise Invalid(f"cannot ask for confirmation without a terminal (found {titles})", hint)
+    _copy_cached_program(home)
     results = [
         structs.replace(result, plan=[item for item in result.plan if item not in shown])
-        for result in _apply(plans, scope, home, choices)
+        for result in _apply_plans(plans, scope, home, choices)
     ]
     return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
 
 
-def _check_choices(choices: Choices, chosen: Settings) -> None:
-    if choices.code and chosen.code_enabled == "off":
-        raise Invalid("code memory is turned off", "set code.enabled to on, or leave out --code")
+def _check_choices(choices: Choices, current: Settings) -> None:
+    if choices.code and current.code_enabled == "off":
+        raise Invalid("code memory is turned off", "set code.enabled to on, or omit --code")
     if choices.follow_memory and choices.no_keep:
-        raise Invalid("--follow-memory contradicts --no-keep, which keeps nothing", "leave out one of them")
+        raise Invalid("cannot combine --follow-memory with --no-keep", "omit one of them")
     needs_hooks = {"--follow-memory": choices.follow_memory, "--no-keep": choices.no_keep, "--code": choices.code}
-    for option, is_given in needs_hooks.items():
-        if is_given and choices.hooks is False:
-            raise Invalid(f"{option} needs hooks, and --no-hooks removes them", "leave out one of them")
+    for option, is_set in needs_hooks.items():
+        if is_set and choices.hooks is False:
+            raise Invalid(f"cannot combine {option} with --no-hooks", "omit one of them")
 
 
 def _install_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) -> list[InstallResult]:
@@ -156,7 +159,7 @@ def _install_driver(config: Path | None, loaded: Loaded, *, dry_run: bool) -> li
     else:
         is_changed = git_driver.install_driver(config, command, loaded.settings.home)
         file = ChangedFile(path=str(config), done="added to" if is_changed else "as it should be")
-    todo = [] if dry_run else ["merge and rebase as usual; `cortex uninstall --git-merge` brings git's own merge back"]
+    todo = [] if dry_run else ["merge and rebase as usual; to remove the driver, run `cortex uninstall --git-merge`"]
     return [InstallResult(client=GIT, agent="", files=[file], todo=todo)]
 
 
@@ -165,34 +168,36 @@ def _find_hosts(scope: config_paths.Scope) -> list[ClientProgram]:
         host for host in find_clients(config_paths.this_machine()) if scope == "user" or host.servers.files.project
     ]
     if not hosts:
-        raise NotFound("no program for agents was found here", f"name one with --client: {', '.join(clients.BY_NAME)}")
+        raise NotFound(
+            "no supported AI tool found on this machine", f"choose one with --client: {', '.join(clients.BY_NAME)}"
+        )
     return hosts
 
 
 def _apply_no_keep_to_server(host: ClientProgram, choices: Choices) -> Choices:
-    """Keep --no-keep from implying hooks for a client that runs none. It still turns off the activity record."""
+    """Stop --no-keep from implying hooks for a client that has none. It still turns off the activity record."""
     return choices._replace(no_keep=False) if host.hooks is None else choices
 
 
-def _supported(host: ClientProgram, choices: Choices) -> Choices:
+def _drop_unsupported_choices(host: ClientProgram, choices: Choices) -> Choices:
     supported = choices._replace(skill=choices.skill and host.skills != Files())
     if host.hooks is None and (choices.hooks or choices.no_keep or choices.follow_memory):
         supported = supported._replace(hooks=None, no_keep=False, follow_memory=None)
     if supported != choices:
-        terminal.note([f"note: {host.title} takes only the server"])
+        terminal.note([f"note: skipped the options that {host.title} does not support"])
     return supported
 
 
-def _preview(plan: Plan) -> InstallResult:
+def _preview_plan(plan: Plan) -> InstallResult:
     files = [
         ChangedFile(path=str(edit.path), done="to be written" if text else "to be taken out of", text=text or None)
         for edit in plan.edits
         for text in [edit.put("")]
     ]
-    return _report(plan, files, [])
+    return _build_result(plan, files, [])
 
 
-def _report(plan: Plan, files: list[ChangedFile], todo: list[str]) -> InstallResult:
+def _build_result(plan: Plan, files: list[ChangedFile], todo: list[str]) -> InstallResult:
     return InstallResult(
         client=plan.host.name,
         agent=plan.launch.agent,
@@ -203,39 +208,43 @@ def _report(plan: Plan, files: list[ChangedFile], todo: list[str]) -> InstallRes
     )
 
 
-def _apply(plans: list[Plan], scope: config_paths.Scope, home: Path, asked: Choices) -> list[InstallResult]:
+def _apply_plans(plans: list[Plan], scope: config_paths.Scope, home: Path, choices: Choices) -> list[InstallResult]:
     # All files of all clients are read and checked before the first one is written.
     checked = [[reversible_edit.add_part(home, edit) for edit in plan.edits] for plan in plans]
     levels: dict[str, str | None] = {}
     for plan in plans:
         if plan.settings.url is None:
-            levels[plan.host.name] = _register(plan.settings, plan.launch.agent)
+            levels[plan.host.name] = _register_agent(plan.settings, plan.launch.agent)
         else:
             _check_agent(plan.settings, plan.launch.agent)
     results: list[InstallResult] = []
     for plan, first_read in zip(plans, checked, strict=True):
-        # Clients may share a file through a link, which an earlier one has changed by now.
+        # Two clients may share a file through a link, so read it again after an earlier client's write.
         changes = [reversible_edit.add_part(home, edit) for edit in plan.edits] if results else first_read
-        _set_recording(plan, asked)
-        files = [_write(home, change, scope) for change in changes]
-        result = _report(plan, files, _todo(plan.host, scope, changes, hooks=plan.hooks))
+        _set_recording(plan, choices)
+        files = [_write_change(home, change, scope) for change in changes]
+        result = _build_result(plan, files, _list_manual_steps(plan.host, scope, changes, hooks=plan.hooks))
         results.append(structs.replace(result, trust=levels.get(plan.host.name)))
     return results
 
 
-def _set_recording(plan: Plan, asked: Choices) -> None:
+def _set_recording(plan: Plan, choices: Choices) -> None:
     """Turn the activity record of a client on, or turn it off and clear it."""
-    own, host = plan.settings, plan.host
-    record = ActivityRecord.locate(own)
-    project = locate_project(own, current_folder()).name if plan.scope == "project" else None
-    # On a node all clients may share one agent's name.
-    names = {host.name, name_client(own.agent)} if own.url is not None and own.agent else {host.name}
-    if asked.no_keep or (plan.hooks and not plan.launch.keep):
+    client_settings, host = plan.settings, plan.host
+    record = ActivityRecord.locate(client_settings)
+    project = locate_project(client_settings, current_folder()).name if plan.scope == "project" else None
+    # With a server, all clients may use the same agent name.
+    names = (
+        {host.name, name_client(client_settings.agent)}
+        if client_settings.url is not None and client_settings.agent
+        else {host.name}
+    )
+    if choices.no_keep or (plan.hooks and not plan.launch.keep):
         keeping.stop_keeping(record, names, project)
-    elif project is None and asked.hooks is None and not record.has_mark("off", host.name):
+    elif project is None and choices.hooks is None and not record.has_mark("off", host.name):
         pass  # a --no-keep for a single project stays in force
-    # For a client that runs no hooks, the mark is all that remembers an earlier --no-keep.
-    elif host.hooks is not None or asked.hooks is not None or host.name not in list_installed(own):
+    # If a client has no hooks, the "off" mark is the only record of an earlier --no-keep.
+    elif host.hooks is not None or choices.hooks is not None or host.name not in list_installed(client_settings):
         keeping.resume_keeping(record, names, project)
 
 
@@ -244,25 +253,25 @@ def _set_recording(plan: Plan, asked: Choices) -> None:
     "--client",
     multiple=True,
     type=_CLIENTS,
-    help="The program to take it out of; may be repeated.  [default: every one]",
+    help="The AI tool to remove Cortex from. May be repeated.  [default: all]",
 )
-@click.option("--scope", type=_SCOPES, help="What is for all your projects, or for this one.  [default: everything]")
-@click.option("--git-merge", is_flag=True, help="Take the merge driver out of git. Alone, it leaves the clients.")
+@click.option("--scope", type=_SCOPES, help="Remove only the user-wide or the project install.  [default: both]")
+@click.option("--git-merge", is_flag=True, help="Remove the git merge driver. Alone, it skips clients.")
 @_DRY_RUN
 @click.pass_context
 def uninstall(
     ctx: click.Context, client: tuple[str, ...], scope: config_paths.Scope | None, *, git_merge: bool, dry_run: bool
 ) -> int:
-    """Take Cortex out of the programs in which your agents work again.
+    """Remove Cortex from your AI tools.
 
-    Files are put back as they were. Where somebody changed one since, only what Cortex wrote is taken out. Your memory
-    stays, and Cortex's background processes are stopped.
+    Restores each configuration file. If a file has changed since the install, only Cortex's entries are removed.
+    Cortex's background processes are stopped, and your facts are not deleted.
     """
     given = globals_of(ctx)
     settings = load(given).settings
     home = settings.home
     hosts, files = dict[str, None](), list[ChangedFile]()
-    changes, damaged = ([], []) if git_merge and not client else _undoing(home, client, scope)
+    changes, damaged = ([], []) if git_merge and not client else _plan_uninstall(home, client, scope)
     # All files were read and checked before the first one is written.
     for host, change in changes:
         if not dry_run:
@@ -277,63 +286,68 @@ def uninstall(
     if given.json or files:
         print_uninstalled(UninstallResult(clients=list(hosts), files=files), given, dry_run=dry_run)
     elif not damaged:
-        everywhere = "" if not client and scope is None else "; `cortex uninstall` alone looks everywhere"
-        terminal.note([f"nothing of Cortex was there{everywhere}"])
+        hint = "" if not client and scope is None else "; run `cortex uninstall` without options to check everywhere"
+        terminal.note([f"nothing to uninstall{hint}"])
     terminal.note(() if dry_run else stop_background(settings).describe())
     if damaged:
         raise damaged[0]
     return 0
 
 
-def _undoing(
+def _plan_uninstall(
     home: Path, client: tuple[str, ...], scope: config_paths.Scope | None
 ) -> tuple[list[tuple[ClientProgram, FileChange]], list[CortexError]]:
-    """What is to be done with each file, and whose it is; and what keeps Cortex in files of programs not named."""
-    ground, launch = config_paths.this_machine(), LaunchCommand((sys.executable,), "")
-    found: dict[Path, tuple[ClientProgram, FileChange]] = {}
+    """Return each file change with its client, and the errors of files that cannot be edited.
+
+    If the user named the clients, raise the first such error instead.
+    """
+    machine, launch = config_paths.this_machine(), LaunchCommand((sys.executable,), "")
+    changes: dict[Path, tuple[ClientProgram, FileChange]] = {}
     damaged: list[CortexError] = []
-    staying = clients.BY_NAME.keys() - set(client or clients.BY_NAME)
+    remaining_clients = clients.BY_NAME.keys() - set(client or clients.BY_NAME)
     for host in [clients.BY_NAME[name] for name in client] or clients.HOSTS:
-        for edit in installation.uninstall_edits(host, scope, ground, home, launch, staying):
+        for edit in installation.uninstall_edits(host, scope, machine, home, launch, remaining_clients):
             target = project_detection.resolve_path(edit.path)
             try:
-                found.setdefault(target, (host, reversible_edit.remove_part(home, edit)))
+                changes.setdefault(target, (host, reversible_edit.remove_part(home, edit)))
             except CortexError as error:
                 if client:
                     raise
-                if file_backup.load(home, target) is not None:  # else nothing was installed there
+                # without a backup, Cortex never installed anything in this file
+                if file_backup.load(home, target) is not None:
                     damaged.append(error)
-    return list(found.values()), damaged
+    return list(changes.values()), damaged
 
 
-def _keep_program(home: Path) -> None:
+def _copy_cached_program(home: Path) -> None:
     if (copy := launcher.copy_if_cached(home)) is not None:
-        terminal.note([f"note: this Cortex runs from a cache, so a copy of it in {copy} will be used"])
+        terminal.note([f"note: Cortex is running from a temporary cache, so your tools will use a copy in {copy}"])
 
 
-def _named(loaded: Loaded) -> dict[str, str]:
-    """The settings that this line or the shell names: programs that others start would not know of them.
+def _collect_overrides(loaded: Loaded) -> dict[str, str]:
+    """Return the settings from options or environment variables that must be written into a client's configuration.
 
-    A project counts on the line alone: a shell often names that of its folder, and this is for all folders.
+    Clients do not inherit them. The project counts only if it was passed as an option, because a shell often sets
+    CORTEX_PROJECT for one folder while the install applies to all folders.
     """
-    chosen, origins = loaded.settings, loaded.origins
-    for name in ("url", "key", "agent") if chosen.url is not None else ():
+    current, origins = loaded.settings, loaded.origins
+    for name in ("url", "key", "agent") if current.url is not None else ():
         if origins[name].startswith(settings.ENVIRONMENT_PREFIX):
             raise Invalid(
-                f"{origins[name]} is set, and programs that your shell does not start will not know of it",
-                f"put `{name}` into {chosen.home / settings.CONFIG_FILE}",
+                f"{origins[name]} is set in your shell, but AI tools started elsewhere will not see it",
+                f"set `{name}` in {current.home / settings.CONFIG_FILE} instead",
             )
-    named = {}
+    overrides = {}
     if origins["home"] == "CORTEX_HOME":
-        named["home"] = str(chosen.home)
+        overrides["home"] = str(current.home)
     if origins["db"] in {"CORTEX_DB", "flag --db"}:
-        named["db"] = str(chosen.db)
+        overrides["db"] = str(current.db)
     if origins["project"] == "flag --project":
-        named["project"] = str(chosen.project)
-    return named
+        overrides["project"] = str(current.project)
+    return overrides
 
 
-def _write(home: Path, change: FileChange, scope: config_paths.Scope) -> ChangedFile:
+def _write_change(home: Path, change: FileChange, scope: config_paths.Scope) -> ChangedFile:
     reversible_edit.write(home, change, private=scope == "user")
     path = str(change.path)
     if change.found == change.after:
@@ -344,12 +358,12 @@ def _write(home: Path, change: FileChange, scope: config_paths.Scope) -> Changed
     return ChangedFile(path=path, done="wrote" if change.found is None else "added to", backup=backup)
 
 
-def _register(own: Settings, agent: str) -> str | None:
-    """Register the agent with a key of its own, and vouch for it. Returns its level of trust, if it has one here.
+def _register_agent(client_settings: Settings, agent: str) -> str | None:
+    """Register the agent with its own signing key and vouch for it. Return its trust level, if it has one here.
 
-    Raises what opening the database does: a host is not led to a file that cannot be used.
+    Errors from opening the database propagate, so that a client is never pointed at an unusable database.
     """
-    with closing(open_app(own, face="cli")) as app:
+    with closing(open_app(client_settings, face="cli")) as app:
         return asyncio.run(_add_and_vouch(app, agent))
 
 
@@ -373,24 +387,29 @@ async def _add_and_vouch(app: App, agent: str) -> str | None:
     return await app.context.database.read(lambda tx: persons.read_level(tx, agent))
 
 
-def _check_agent(node: Settings, agent: str) -> None:
-    """Raise Forbidden where the key is that of another agent: the node would refuse all that the host's agents do."""
+def _check_agent(server_settings: Settings, agent: str) -> None:
+    """Raise Forbidden if the API key belongs to another agent, because the server would reject all of the client's
+    requests.
+    """
     try:
-        call_operation(structs.replace(node, agent=agent), ListProjects())
+        call_operation(structs.replace(server_settings, agent=agent), ListProjects())
     except Unavailable as error:
-        terminal.note([f"note: nobody knows yet whether the key will do: {terminal.one_line(error.message)}"])
+        terminal.note([f"note: could not check the API key: {terminal.one_line(error.message)}"])
     except Forbidden as error:
-        hint = f"put the agent that the key was made for into {node.home / settings.CONFIG_FILE}, as `agent`"
+        hint = f"set `agent` in {server_settings.home / settings.CONFIG_FILE} to the agent that the API key was created for"
         raise Forbidden(error.message, hint) from None
 
 
-def _todo(host: ClientProgram, scope: config_paths.Scope, changes: list[FileChange], *, hooks: bool) -> list[str]:
-    """What is left to the person."""
+def _list_manual_steps(
+    host: ClientProgram, scope: config_paths.Scope, changes: list[FileChange], *, hooks: bool
+) -> list[str]:
     steps = [host.project_todo or host.todo if scope == "project" else host.todo]
     if hooks and host.hooks_todo:
         steps.append(host.hooks_todo)
     if scope == "project":
-        # Texts for models are the same for everybody; commands are not.
+        # Instructions for models can be committed. Commands cannot, because they contain local paths.
         names = [change.path.name for change in changes if change.after and change.path.suffix in {".json", ".toml"}]
-        steps.append(f"keep {' and '.join(names)} out of the repository: paths of this machine stand there")
+        steps.append(
+            f"keep {' and '.join(names)} out of the repository, because the paths in there are specific to this machine"
+        )
     return steps

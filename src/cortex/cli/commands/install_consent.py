@@ -1,4 +1,4 @@
-"""The questions that `cortex install` asks at a terminal. Each shows what a yes would do, and no is the default."""
+"""The questions that `cortex install` asks at a terminal. Each one explains its effect and defaults to no."""
 
 from collections.abc import Callable
 from typing import NamedTuple
@@ -9,7 +9,11 @@ from cortex.cli.commands.install_results import PlanItem, format_plan
 
 
 class _Offer(NamedTuple):
-    """A question, the plans that leave it open, the choices after a yes, and the topics that explain it."""
+    """A question about an optional feature.
+
+    `is_open` checks whether a plan still needs the answer, `accept` applies a yes, and `topics` selects the plan items
+    that explain the feature.
+    """
 
     question: str
     is_open: Callable[[Plan], bool]
@@ -42,9 +46,9 @@ _OFFERS = (
 
 
 def confirm_clients(plans: list[Plan], shown: set[PlanItem]) -> bool:
-    """Ask whether to connect the clients that were found. The answer grants nothing that the line does not."""
+    """Ask whether to connect the detected clients. A yes enables only what the command line asked for."""
     explained = {plan.host.name: [item for item in describe_plan(plan) if item.enabled] for plan in plans}
-    terminal.note(_explain(explained, shown))
+    terminal.note(_explain_items(explained, shown))
     hooks = ", with hooks" if any(plan.hooks for plan in plans) else ""
     return terminal.confirm(f"Connect Cortex to {_list_titles(plans)}{hooks}?")
 
@@ -59,13 +63,13 @@ def ask_for_consent(plans: list[Plan], replan: Callable[[Plan, Choices], Plan], 
             name: [item for item in describe_plan(plan) if item.topic in offer.topics]
             for name, plan in accepted.items()
         }
-        terminal.note(["", "If you agree:", *_explain(explained, shown)])
+        terminal.note(["", "If you agree:", *_explain_items(explained, shown)])
         if terminal.confirm(offer.question.format(_list_titles([*accepted.values()]))):
             plans = [accepted.get(plan.host.name, plan) for plan in plans]
     return plans
 
 
-def _explain(items: dict[str, list[PlanItem]], shown: set[PlanItem]) -> list[str]:
+def _explain_items(items: dict[str, list[PlanItem]], shown: set[PlanItem]) -> list[str]:
     """Format the items, and add them to `shown` so that the report need not repeat them."""
     shown.update(*items.values())
     return format_plan(items)

@@ -1,4 +1,4 @@
-"""The plan of `cortex install` for one client, as file edits and in plain words."""
+"""The plan of `cortex install` for one client: its file edits and their description."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -48,75 +48,80 @@ class Plan(NamedTuple):
     launch: LaunchCommand
     edits: list[FileEdit]
     hooks: bool
-    # Before the grant is applied.
+    # The tool permissions before `grant` is applied.
     access: ToolAccess
     grant: Grant
 
     @property
     def allowed_tools(self) -> list[str]:
-        """The tools that will run without a prompt, by Cortex's entries or the user's own."""
+        """The tools that will run without a prompt, whether Cortex or the user allowed them."""
         allowed = {*self.access.list_tools("allow"), *self.grant.adding}
         return [tool for tool in self.access.rules if tool in allowed]
 
 
-def make_plan(host: ClientProgram, scope: Scope, home: Path, named: dict[str, str], choices: Choices) -> Plan:
-    """Combine the choices and the `named` settings with those of an earlier install."""
-    ground = config_paths.this_machine()
-    before = installation.installed_state(host, scope, ground, home)
+def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str, str], choices: Choices) -> Plan:
+    """Combine the choices and the setting overrides with those of an earlier install."""
+    machine = config_paths.this_machine()
+    before = installation.installed_state(host, scope, machine, home)
     if choices.follow_memory and before.hooked and not (before.keeps or choices.hooks):
         raise Invalid(
-            f"cannot follow memory folders: the hooks of {host.title} were installed to keep nothing",
-            "add --hooks to keep sessions too",
+            f"cannot follow memory folders: the hooks of {host.title} were installed with --no-keep",
+            "pass --hooks, which also saves sessions",
         )
     keeps_hooks = before.hooked and choices.hooks is not False
     keep = not choices.no_keep and bool(choices.hooks or choices.follow_memory or (keeps_hooks and before.keeps))
     code = choices.code or (keeps_hooks and before.code)
     hooks = keep or choices.no_keep or keeps_hooks or (code and host.hooks is not None)
     follow = keep and (before.follows if choices.follow_memory is None else choices.follow_memory)
-    chosen = before.given | named
-    own = settings.load(flags=chosen)
-    agent = (own.agent if own.url is not None else None) or clients.agent_name(host.name)
+    flags = before.given | overrides
+    client_settings = settings.load(flags=flags)
+    agent = (client_settings.agent if client_settings.url is not None else None) or clients.agent_name(host.name)
     command = launcher.find_command(home)
-    launch = LaunchCommand(command, agent, chosen, before.strange, keep, code, own.mcp_tools, follow)
-    grant = Grant(tool_permissions.list_granted(host, scope, ground, home), withdraw=choices.allow_tools is False)
-    access = _predict_access(host, scope, ground, own, launch, grant)
+    launch = LaunchCommand(command, agent, flags, before.strange, keep, code, client_settings.mcp_tools, follow)
+    grant = Grant(tool_permissions.list_granted(host, scope, machine, home), withdraw=choices.allow_tools is False)
+    access = _predict_access(host, scope, machine, client_settings, launch, grant)
     if choices.allow_tools and host.approvals is not None:
         grant = grant._replace(adding=access.list_tools(None))
     edits = installation.install_edits(
         host,
         scope,
-        ground,
+        machine,
         launch,
         hooks=hooks,
         skill=choices.skill,
         grant=grant,
         remove_hooks=before.hooked and not hooks,
     )
-    return Plan(host, scope, choices, own, launch, edits, hooks, access, grant)
+    return Plan(host, scope, choices, client_settings, launch, edits, hooks, access, grant)
 
 
 def _predict_access(
-    host: ClientProgram, scope: Scope, ground: MachinePaths, own: Settings, launch: LaunchCommand, grant: Grant
+    host: ClientProgram,
+    scope: Scope,
+    machine: MachinePaths,
+    client_settings: Settings,
+    launch: LaunchCommand,
+    grant: Grant,
 ) -> ToolAccess:
-    """The access once the server's entry is written and withdrawn permissions are gone."""
+    """Return the tool permissions that will apply after writing the server's entry and removing withdrawn grants."""
     texts: dict[Path, str] = {}
     if grant.withdraw and host.approvals is not None:
-        for path in config_paths.all_files(host.approvals.files, scope, ground):
+        for path in config_paths.all_files(host.approvals.files, scope, machine):
             with suppress(CortexError):
                 edit = tool_permissions.permissions_edit(host, path, grant)
                 texts[path] = edit.take(reversible_edit.text_of(path) or "", "")
-    # A client without files in this scope is refused with the edits.
-    path, *_ = [*config_paths.files_to_write(host.servers.files, scope, ground), Path()]
+    # If the client has no files in this scope, `install_edits` reports the error.
+    path, *_ = [*config_paths.files_to_write(host.servers.files, scope, machine), Path()]
     edit = mcp_entry.server_edit(host, path, launch)
     try:
         texts[path] = edit.put(texts[path] if path in texts else reversible_edit.text_of(path) or "")
-    except CortexError:  # writing reports it, and --dry-run still shows what to add by hand
+    except CortexError:  # the write reports this error, and --dry-run still shows what to add by hand
         texts[path] = edit.put("")
-    return tool_access.read_access(host, scope, ground, own, texts[path], texts)
+    return tool_access.read_access(host, scope, machine, client_settings, texts[path], texts)
 
 
 def describe_plan(plan: Plan) -> list[PlanItem]:
-    """Everything that Cortex will do in the client, and how to turn each part on or off."""
+    """Describe everything that Cortex will do in the client, and how to turn each part on or off."""
     return [_describe_visibility(plan), _describe_permissions(plan), *_describe_hooks(plan), _describe_privacy(plan)]
 
 
@@ -137,7 +142,7 @@ def _describe_visibility(plan: Plan) -> PlanItem:
         seconds = mcp_entry.STARTUP_WAIT_MS // 1_000
         text += f" {host.title} waits up to {seconds} seconds for MCP servers, unless you set `{key}`."
     for name in plan.access.other_names:
-        text += f" Your entry {name!r} starts Cortex too and is left as it is. Remove it, or each tool appears twice."
+        text += f" Your entry {name!r} also starts Cortex and was not changed. Remove it, or each tool appears twice."
     return PlanItem(topic="tools visible", enabled=visibility == "visible", text=text)
 
 
@@ -156,15 +161,15 @@ def _describe_permissions(plan: Plan) -> PlanItem:
             sentences.append("Your own rules allow them.")
     if not plan.access.asks_by_default:
         sentences.append(
-            f"By its own default, {plan.host.title} asks for none of the seven memory tools, not even retract,"
-            ' unless you set `default_tools_approval_mode = "writes"` in the server\'s entry.'
+            f"By default, {plan.host.title} runs all seven memory tools without asking, including retract, unless you "
+            'set `default_tools_approval_mode = "writes"` in the server\'s entry.'
         )
     elif undecided:
-        which = ", ".join(undecided) if len(undecided) < len(plan.access.rules) else "it runs Cortex's tools"
-        sentences.append(f"The client asks before {which}, and refuses when it cannot ask.")
+        which = ", ".join(undecided) if len(undecided) < len(plan.access.rules) else "Cortex's tools"
+        sentences.append(f"The client asks before it runs {which}, and denies the call if it cannot ask.")
     if undecided:
         sentences.append("To allow reading, storing, revising and voting: --allow-tools.")
-    sentences += [f"Left as it is: {clause}." for clause in plan.access.describe_restrictions()]
+    sentences += [f"Not changed: {clause}." for clause in plan.access.describe_restrictions()]
     return PlanItem(topic="tools allowed", enabled=bool(allowed), text=" ".join(sentences))
 
 
@@ -180,16 +185,16 @@ def _describe_hooks(plan: Plan) -> Iterator[PlanItem]:
     if plan.host.hooks is None:
         return
     if not plan.hooks:
-        text = "None. Sessions get no briefing, and only what the model stores is kept. Turn on: --hooks."
+        text = "Off. Sessions get no briefing, and only what the model stores is saved. Turn on: --hooks."
         yield PlanItem(topic="hooks", enabled=False, text=text)
     else:
-        text = "Each session starts with a briefing, and prompts get the facts that fit. Turn off: --no-hooks."
+        text = "Each session starts with a briefing, and relevant facts are added to prompts. Turn off: --no-hooks."
         yield PlanItem(topic="hooks", enabled=True, text=text)
     if plan.launch.keep:
         for topic, text in _CAPTURE.items():
             yield PlanItem(topic=topic, enabled=True, text=f"{text} Turn off: --no-keep.")
     elif plan.hooks:
-        text = "Nothing from your sessions and prompts is kept, unless the model stores it. Turn on: --hooks."
+        text = "Nothing from your sessions and prompts is saved, unless the model stores it. Turn on: --hooks."
         yield PlanItem(topic="sessions", enabled=False, text=text)
     if plan.launch.follow_memory:
         text = (
@@ -199,26 +204,32 @@ def _describe_hooks(plan: Plan) -> Iterator[PlanItem]:
         )
     else:
         option = "--follow-memory" if plan.launch.keep else "--hooks --follow-memory"
-        text = f"The notes that Claude Code and Codex keep for themselves are not followed. Turn on: {option}."
+        text = f"Cortex does not read the notes that Claude Code and Codex keep for themselves. Turn on: {option}."
     yield PlanItem(topic="memory folders", enabled=plan.launch.follow_memory, text=text)
 
 
 _CAPTURE = {
-    "sessions": "Each session's outcome is kept with its files, its commits and the beginnings of your prompts."
-    " A memory that is shared through a node, a hub or a cluster gets no prompts."
-    " Causes that the model names are kept as unconfirmed lessons.",
-    "rules": 'An explicit rule in your prompt ("from now on ...", "remember that ...") is stored at once.',
-    "nudge": "If a prompt seems to state something lasting, one added sentence asks the model to store it.",
+    "sessions": (
+        "Each session's outcome is saved with its files, its commits and the start of each prompt. Prompts are "
+        "omitted if the database is shared through a server, a hub or a cluster. Root causes that the model "
+        "identifies are saved as unconfirmed lessons."
+    ),
+    "rules": 'An explicit rule in your prompt ("from now on ...", "remember that ...") is stored immediately.',
+    "nudge": "If a prompt seems to contain a lasting fact, Cortex adds a sentence that asks the model to store it.",
 }
 
 
 def _describe_privacy(plan: Plan) -> PlanItem:
-    shared = f"the node at {plan.settings.url}" if plan.settings.url else f"{plan.settings.db}, which a hub would sync"
+    shared = (
+        f"the server at {plan.settings.url}"
+        if plan.settings.url
+        else f"{plan.settings.db}, which syncs if you set up a hub"
+    )
     if not plan.launch.keep:
         return PlanItem(topic="privacy", enabled=True, text=f"Facts that the model stores go to {shared}.")
     text = (
-        "Rules, lessons and notes from memory folders are private: they stay on this machine until you share them."
-        f" Session outcomes and facts that the model stores are not private: they go to {shared}."
-        " An outcome may quote a lesson. Hooks keep no credentials, and nothing between <private> and </private>."
+        "Rules, lessons and notes from memory folders are private: they stay on this machine until you share them. "
+        f"Session outcomes and facts that the model stores are not private: they go to {shared}. An outcome may quote "
+        "a lesson. Hooks never save credentials, or text between <private> and </private>."
     )
     return PlanItem(topic="privacy", enabled=True, text=text)

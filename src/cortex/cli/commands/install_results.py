@@ -1,4 +1,4 @@
-"""What `cortex install` and `cortex uninstall` report."""
+"""The results of `cortex install` and `cortex uninstall`, and their text output."""
 
 import textwrap
 from collections.abc import Iterator, Mapping
@@ -10,7 +10,7 @@ from cortex.cli.click_classes import Globals
 from cortex.cli.run import print_result
 from cortex.integrations import clients
 
-# Stands for the merge driver where results name a client.
+# The client name under which results list the git merge driver.
 GIT = "git"
 
 _PLAN_COLUMNS_MAX = 110
@@ -18,7 +18,7 @@ _PLAN_COLUMNS_MIN = 40
 
 
 class ChangedFile(Struct, frozen=True, kw_only=True):
-    """A file of a host and what was done with it; `text` is what would be added to it."""
+    """A configuration file and the action taken on it. In a dry run, `text` is the content to be added."""
 
     path: str
     done: str
@@ -27,7 +27,7 @@ class ChangedFile(Struct, frozen=True, kw_only=True):
 
 
 class PlanItem(Struct, frozen=True, kw_only=True):
-    """One thing that Cortex does or does not do in a client, and how to change that."""
+    """A feature that is on or off in a client, and how to change that."""
 
     topic: str
     enabled: bool
@@ -37,8 +37,8 @@ class PlanItem(Struct, frozen=True, kw_only=True):
 class InstallResult(Struct, frozen=True, kw_only=True):
     """The files written for a client, its agent name, and the steps left to the user.
 
-    `plan` says what Cortex does there from now on. `allowed_tools` run without a prompt. `trust` is the agent's level
-    in the votes log; None after a dry run, and if a node or a hub keeps that log.
+    `plan` describes what Cortex now does in the client. `allowed_tools` run without a prompt. `trust` is the agent's
+    trust level. It is None after a dry run, or if the votes log is on a server or a hub.
     """
 
     client: str
@@ -51,13 +51,13 @@ class InstallResult(Struct, frozen=True, kw_only=True):
 
 
 class InstallResults(InstallResult, frozen=True, kw_only=True):
-    """The result for each client in `installed`. The other fields are those of the last one."""
+    """The result for each client, in `installed`. The other fields repeat the last client's result."""
 
     installed: list[InstallResult]
 
 
 class UninstallResult(Struct, frozen=True, kw_only=True):
-    """What was undone, and for which clients."""
+    """The clients that Cortex was removed from, and the changed files."""
 
     clients: list[str]
     files: list[ChangedFile]
@@ -70,14 +70,14 @@ def print_installed(results: list[InstallResult], given: Globals) -> int:
         terminal.say(["The plan:", *plan, ""])
     for result in results:
         if len(results) == 1:
-            terminal.say(_lines(result))
+            terminal.say(_format_result(result))
         else:
-            terminal.say([_name_client(result.client), *(f"  {line}" for line in _lines(result))])
+            terminal.say([_name_client(result.client), *(f"  {line}" for line in _format_result(result))])
     return 0
 
 
 def format_plan(plans: Mapping[str, list[PlanItem]]) -> list[str]:
-    """The items of each client as a wrapped list. An item that several clients share appears once."""
+    """Format the plan items of all clients as a wrapped list. An item that several clients share appears once."""
     topics: dict[str, dict[str, list[str]]] = {}
     for client, items in sorted(plans.items(), key=lambda each: -len(each[1])):
         for item in items:
@@ -87,8 +87,8 @@ def format_plan(plans: Mapping[str, list[PlanItem]]) -> list[str]:
     lines: list[str] = []
     for topic, texts in topics.items():
         for text, titles in texts.items():
-            some = f" ({', '.join(titles)})" if len(titles) < len(plans) else ""
-            lines += wrapper.wrap(terminal.one_line(f"{topic.capitalize()}{some}: {text}"))
+            client_note = f" ({', '.join(titles)})" if len(titles) < len(plans) else ""
+            lines += wrapper.wrap(terminal.one_line(f"{topic.capitalize()}{client_note}: {text}"))
     return lines
 
 
@@ -96,25 +96,25 @@ def print_uninstalled(result: UninstallResult, given: Globals, *, dry_run: bool)
     if given.json:
         print_result(result, as_json=True)
         return
-    left = [] if dry_run else [f"Cortex is out of {', '.join(map(_name_client, result.clients))}"]
-    terminal.say([*(line for file in result.files for line in _describe_file(file)), *left])
+    summary = [] if dry_run else [f"Removed Cortex from {', '.join(map(_name_client, result.clients))}"]
+    terminal.say([*(line for file in result.files for line in _describe_file(file)), *summary])
 
 
 def _name_client(client: str) -> str:
     return GIT if client == GIT else clients.BY_NAME[client].title
 
 
-def _lines(result: InstallResult) -> Iterator[str]:
+def _format_result(result: InstallResult) -> Iterator[str]:
     for file in result.files:
         yield from _describe_file(file)
     if result.todo and result.agent:
-        yield f"its agents write as {result.agent}"
+        yield f"agent name: {result.agent}"
     if result.trust in {"standard", "trusted"}:
-        yield f"their votes count: you vouch for them as {result.trust}"
+        yield f"trust level: {result.trust} (its votes count)"
     elif result.trust is not None:
-        yield f"their votes do not count: they are {result.trust}"
+        yield f"trust level: {result.trust} (its votes do not count)"
     for step in result.todo:
-        yield f"now {step}"
+        yield f"next: {step}"
 
 
 def _describe_file(file: ChangedFile) -> Iterator[str]:
@@ -123,5 +123,5 @@ def _describe_file(file: ChangedFile) -> Iterator[str]:
         yield f"{path}:"
         yield from terminal.block(file.text, "")
         return
-    backup = "" if file.backup is None else f"  (as it was: {terminal.one_line(file.backup)})"
+    backup = "" if file.backup is None else f"  (backup: {terminal.one_line(file.backup)})"
     yield f"{file.done}  {path}{backup}"

@@ -1,35 +1,36 @@
-"""`cortex mcp start`: the MCP server, for the client that starts it or for many over a network."""
+"""The `cortex mcp start` command, which serves MCP over standard input and output or over a network."""
 
 import click
 
 from cortex.cli.click_classes import CommandLine, globals_of
 from cortex.cli.load_settings import load
 
-# Where clients of each network transport are to be sent.
-_PLACES = {"http": ("http", "/mcp"), "sse": ("http", "/sse"), "websocket": ("ws", "/mcp"), "http2": ("http", "/mcp")}
+# The URL scheme and path of each network transport.
+_ENDPOINTS = {"http": ("http", "/mcp"), "sse": ("http", "/sse"), "websocket": ("ws", "/mcp"), "http2": ("http", "/mcp")}
 
 
 @click.command(cls=CommandLine, remote=True)
 @click.option(
     "--transport",
-    type=click.Choice(["stdio", *_PLACES]),
+    type=click.Choice(["stdio", *_ENDPOINTS]),
     default="stdio",
-    help="How clients talk to it.  [default: stdio]",
+    help="The transport that clients connect with.  [default: stdio]",
 )
-@click.option("--port", metavar="N", help="Where to listen, but for stdio.  [default: 9999]")
-@click.option("--host", metavar="ADDRESS", help="[default: 127.0.0.1]")
-@click.option("--tools", metavar="LIST", help="Sets of tools to offer: memory, trust, code, all; separated by commas.")
-@click.option("--edge-mode", is_flag=True, help="Keep caches and models within a small device.")
+@click.option("--port", metavar="N", help="The port to listen on. Not used with stdio.  [default: 9999]")
+@click.option("--host", metavar="ADDRESS", help="The address to listen on.  [default: 127.0.0.1]")
+@click.option("--tools", metavar="LIST", help="Comma-separated tool sets to offer: memory, trust, code or all.")
+@click.option("--edge-mode", is_flag=True, help="Limit memory use for a small device.")
 @click.pass_context
 def start(
     ctx: click.Context, transport: str, port: str | None, host: str | None, tools: str | None, *, edge_mode: bool
 ) -> int:
-    """Serve MCP to the client that started this process, over standard input and output.
+    """Start the MCP server.
 
-    Where the settings name a node (`--url`), that one answers.
+    By default it serves the client that started it, over standard input and output. With --url, it forwards requests to
+    that Cortex server.
 
-    With another transport it listens for as many clients as there are, prints where, and ends with Ctrl-C. Each of them
-    needs a key, which `cortex key create` makes.
+    With a network transport, it prints its URL and serves any number of clients until you press Ctrl-C. Each client
+    needs an API key from `cortex key create`.
     """
     options = {
         "mcp_tools": ("--tools", tools),
@@ -37,9 +38,9 @@ def start(
         "serve_host": ("--host", host),
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),
     }
-    alone = transport == "stdio"
-    settings = load(globals_of(ctx), options, file=not alone).settings
-    if alone:
+    is_stdio = transport == "stdio"
+    settings = load(globals_of(ctx), options, file=not is_stdio).settings
+    if is_stdio:
         if settings.url is not None and settings.key is None:
             from cortex.client.headers import missing_key_error
 
@@ -52,12 +53,12 @@ def start(
     from cortex.retrieval.embed.choose import share_resident_model
 
     share_resident_model()
-    scheme, path = _PLACES[transport]
+    scheme, path = _ENDPOINTS[transport]
 
-    def ready(url: str) -> None:
+    def print_url(url: str) -> None:
         address = url.partition("://")[2]
         secure = "s" if url.startswith("https") else ""
         terminal.say([f"{scheme}{secure}://{address}{path}"])
 
-    node.run(settings, ready, note=lambda text: terminal.note([text]), mcp_alone=True, http2=transport == "http2")
+    node.run(settings, print_url, note=lambda text: terminal.note([text]), mcp_alone=True, http2=transport == "http2")
     return 0

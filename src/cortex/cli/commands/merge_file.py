@@ -1,4 +1,4 @@
-"""`cortex merge-file`: the merge of one file in the form of `git merge-file`, and as git's merge driver."""
+"""The `cortex merge-file` command, which works like `git merge-file` and also serves as git's merge driver."""
 
 import stat
 from collections.abc import Iterator
@@ -27,7 +27,7 @@ _UNFILLED_LABELS = {"%X": "ours", "%S": "base", "%Y": "theirs"}
 
 
 class MergeFileReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What `--json` prints. `text` is the result, if it was not written to the file and is not binary."""
+    """The output of `--json`. `text` holds the merged content, unless it is binary or was written to the file."""
 
     path: str
     clean: bool
@@ -40,10 +40,14 @@ class MergeFileReport(msgspec.Struct, frozen=True, kw_only=True):
 @click.command("merge-file", cls=CommandLine)
 @click.argument("files", nargs=3, metavar="CURRENT BASE OTHER")
 @click.option("-p", "--stdout", "prints", is_flag=True, help="Print the result instead of writing it into CURRENT.")
-@click.option("--path", metavar="NAME", help="The file's real name, which tells its language.")
-@click.option("-L", "labels", metavar="LABEL", multiple=True, help="Labels of the markers: CURRENT, BASE, OTHER.")
-@click.option("--marker-size", type=click.IntRange(1, _MARKER_SIZE_MAX), default=7, help="The length of the markers.")
-@click.option("--diff3", "--zdiff3", is_flag=True, help="Show the base in each conflict too.")
+@click.option("--path", metavar="NAME", help="The file's real name, used to detect its language.")
+@click.option(
+    "-L", "labels", metavar="LABEL", multiple=True, help="Conflict marker label. Repeat for CURRENT, BASE and OTHER."
+)
+@click.option(
+    "--marker-size", type=click.IntRange(1, _MARKER_SIZE_MAX), default=7, help="The length of conflict markers."
+)
+@click.option("--diff3", "--zdiff3", is_flag=True, help="Also show the base version in each conflict.")
 @click.option("--ours", is_flag=True, help="Resolve conflicts with CURRENT's lines.")
 @click.option("--theirs", is_flag=True, help="Resolve conflicts with OTHER's lines.")
 @click.option("-q", "--quiet", is_flag=True, help="Do not describe conflicts and warnings.")
@@ -65,8 +69,8 @@ def merge_files(
 ) -> int:
     """Merge three versions of a file by their syntax.
 
-    Brings the changes from BASE to OTHER into CURRENT, as `git merge-file` does. The exit code is the number of
-    conflicts, at most 127, or 255 for an error.
+    Applies the changes between BASE and OTHER to CURRENT, as `git merge-file` does. The exit code is the number of
+    conflicts (at most 127), or 255 for an error.
     """
     side, labels = _choose_side(ours=ours, theirs=theirs), _complete_labels(labels, files)
     current, base, other = map(_read_file, files)
@@ -79,7 +83,7 @@ def merge_files(
         return git_driver.EXIT_LEFT_TO_GIT
     merge = _run_merge(base, current, other, path)
     if driver and any(conflict.kind == "binary" for conflict in merge.conflicts):
-        terminal.note(_describe(merge, path))
+        terminal.note(_describe_merge(merge, path))
         return git_driver.EXIT_LEFT_TO_GIT
     merge = resolve_all(merge, side) if side else merge
     shows_base = diff3 or (driver and bool(merge.conflicts) and git_driver.is_base_shown())
@@ -89,10 +93,10 @@ def merge_files(
     if globals_of(ctx).json:
         _print_json(merge, path, content if prints else None)
     else:
-        terminal.note([] if quiet else _describe(merge, path))
+        terminal.note([] if quiet else _describe_merge(merge, path))
         terminal.emit(content if prints else b"")
     if would_git_stop and not merge.conflicts:
-        terminal.note([terminal.one_line(f"{path}: Cortex resolved a conflict that git would have left; review it")])
+        terminal.note([terminal.one_line(f"{path}: Cortex resolved a conflict that git could not; review the result")])
     if driver and merge.conflicts:
         return git_driver.EXIT_CONFLICTS
     return min(len(merge.conflicts), _CONFLICTS_IN_EXIT_CODE_MAX)
@@ -100,7 +104,7 @@ def merge_files(
 
 def _choose_side(*, ours: bool, theirs: bool) -> Side | None:
     if ours and theirs:
-        raise Invalid("--ours and --theirs exclude each other")
+        raise Invalid("cannot combine --ours with --theirs")
     if ours:
         return "ours"
     return "theirs" if theirs else None
@@ -108,7 +112,9 @@ def _choose_side(*, ours: bool, theirs: bool) -> Side | None:
 
 def _complete_labels(labels: tuple[str, ...], files: tuple[str, str, str]) -> tuple[str, str, str]:
     if len(labels) > len(files):
-        raise Invalid(f"-L is given {len(labels)} times", "there is one label each for CURRENT, BASE and OTHER")
+        raise Invalid(
+            f"too many labels: -L was passed {len(labels)} times", "pass one each for CURRENT, BASE and OTHER"
+        )
     ours, base, theirs = (_UNFILLED_LABELS.get(label, label) for label in (*labels, *files[len(labels) :]))
     return ours, base, theirs
 
@@ -126,16 +132,16 @@ def _read_file(name: str) -> bytes:
         with Path(name).open("rb") as file:
             content = file.read(_FILE_BYTES_MAX + 1)
     except FileNotFoundError:
-        raise NotFound(f"there is no file {name}") from None
+        raise NotFound(f"no such file: {name}") from None
     except OSError as error:
-        raise Unavailable(f"{name} cannot be read ({error.strerror})") from None
+        raise Unavailable(f"cannot read {name}: {error.strerror}") from None
     if len(content) > _FILE_BYTES_MAX:
-        raise TooLarge(f"{name} has more than {_FILE_BYTES_MAX:,} bytes", "merge it with `git merge-file`")
+        raise TooLarge(f"{name} is larger than {_FILE_BYTES_MAX:,} bytes", "merge it with `git merge-file`")
     return content
 
 
 def _write_file(name: str, content: bytes) -> None:
-    """Replace the file at once, so that a crash leaves it as it was. Its mode stays, and a link is followed."""
+    """Replace the file atomically, so that a crash leaves it unchanged. Preserve its mode and follow symlinks."""
     try:
         target = Path(name).resolve()
         if not target.is_file():
@@ -144,7 +150,7 @@ def _write_file(name: str, content: bytes) -> None:
             file.write(content)
             Path(file.name).chmod(stat.S_IMODE(target.stat().st_mode))
     except OSError as error:
-        raise Unavailable(f"{name} cannot be written ({error.strerror})") from None
+        raise Unavailable(f"cannot write {name}: {error.strerror}") from None
 
 
 def _print_json(merge: FileMerge, path: str, content: bytes | None) -> None:
@@ -162,14 +168,14 @@ def _print_json(merge: FileMerge, path: str, content: bytes | None) -> None:
     terminal.say_json(terminal.printable_json(msgspec.json.encode(report).decode()))
 
 
-def _describe(merge: FileMerge, path: str) -> Iterator[str]:
+def _describe_merge(merge: FileMerge, path: str) -> Iterator[str]:
     for conflict in merge.conflicts[:_CONFLICTS_SHOWN_MAX]:
         unit = f" in {conflict.unit}" if conflict.unit else ""
         yield terminal.one_line(f"{path}:{conflict.ours_lines.start}: conflict{unit}: {conflict.reason}")
         if conflict.proposal is not None:
-            yield "  both edits fit:"
+            yield "  suggested resolution with both edits:"
             yield from terminal.block(conflict.proposal.removesuffix("\n"), "  | ")
     if len(merge.conflicts) > _CONFLICTS_SHOWN_MAX:
-        yield terminal.one_line(f"{path}: {len(merge.conflicts)} conflicts in all")
+        yield terminal.one_line(f"{path}: {len(merge.conflicts)} conflicts in total")
     for warning in merge.warnings:
         yield terminal.one_line(f"{path}: warning: {warning.message}")

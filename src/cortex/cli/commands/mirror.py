@@ -1,4 +1,4 @@
-"""`cortex mirror`: the copy in SurrealDB. Help loads this module, so each command imports the mirror itself."""
+"""The `cortex mirror` commands. They import the SurrealDB code lazily, because the help loads this module."""
 
 import signal
 import sys
@@ -20,9 +20,9 @@ from cortex.settings import Settings
 @click.command(cls=CommandLine)
 @click.pass_context
 def sync(ctx: click.Context) -> int:
-    """Bring the SurrealDB mirror up to date, once.
+    """Update the SurrealDB mirror once.
 
-    An interrupted run goes on where it stopped. The setting surreal.url says where the mirror is.
+    An interrupted run resumes where it stopped. The surreal.url setting specifies the mirror's location.
     """
     return _sync_once(ctx, rebuild=False)
 
@@ -32,7 +32,7 @@ def sync(ctx: click.Context) -> int:
 def rebuild(ctx: click.Context) -> int:
     """Drop the mirror's tables and fill them again.
 
-    Tables that Cortex did not make stay as they are.
+    Tables that Cortex did not create are not changed.
     """
     return _sync_once(ctx, rebuild=True)
 
@@ -40,9 +40,9 @@ def rebuild(ctx: click.Context) -> int:
 @click.command(cls=CommandLine)
 @click.pass_context
 def follow(ctx: click.Context) -> None:
-    """Keep the mirror up to date until Ctrl-C.
+    """Keep the mirror up to date until you press Ctrl-C.
 
-    `cortex serve` does this by itself when surreal.url is set.
+    `cortex serve` does this automatically if surreal.url is set.
     """
     settings = _load_settings(ctx)
     from cortex.backup.mirror.commands import open_deriver
@@ -50,30 +50,30 @@ def follow(ctx: click.Context) -> None:
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with suppress(KeyboardInterrupt), open_deriver(settings) as derive:
-        terminal.note([f"following into {', '.join(settings.surreal_url)}; Ctrl-C ends it"])
+        terminal.note([f"mirroring to {', '.join(settings.surreal_url)}; press Ctrl-C to stop"])
         MirrorFollower(settings, lambda note: terminal.note([terminal.one_line(note)]), derive).run()
 
 
 @click.command(cls=CommandLine)
 @click.pass_context
 def status(ctx: click.Context) -> int:
-    """Show what the mirror holds and how far it is behind."""
+    """Show the mirror's contents and how far it lags behind."""
     settings = _load_settings(ctx)
     from cortex.backup.mirror.status import read_status
 
-    Database.open(settings.db, create=False).close()  # checks the file, and migrates an old one
+    Database.open(settings.db, create=False).close()  # validates the database, and migrates it if it is old
     return print_result(read_status(settings), as_json=globals_of(ctx).json)
 
 
 @click.command(cls=CommandLine)
 @click.argument("surrealql")
-@click.option("--param", multiple=True, metavar="NAME=TEXT", help="Bind $NAME to a text.")
-@click.option("--embed", multiple=True, metavar="NAME=TEXT", help="Bind $NAME to the vector of a text.")
+@click.option("--param", multiple=True, metavar="NAME=TEXT", help="Bind $NAME to TEXT. May be repeated.")
+@click.option("--embed", multiple=True, metavar="NAME=TEXT", help="Bind $NAME to the embedding of TEXT.")
 @click.pass_context
 def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tuple[str, ...]) -> None:
     """Run SurrealQL on the mirror and print the last result as JSON.
 
-    With - the query is read from standard input.
+    Pass `-` to read the query from standard input.
     """
     settings = _load_settings(ctx)
     from cortex.backup.mirror.commands import embed_parameters, query_mirror
@@ -82,7 +82,7 @@ def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tup
         text = sys.stdin.read().removeprefix("\ufeff") if surrealql == "-" else surrealql
         "".join((text, *param, *embed)).encode()
     except UnicodeError:
-        raise Invalid("the query or a parameter is not UTF-8", "convert it") from None
+        raise Invalid("the query or a parameter is not valid UTF-8", "convert it to UTF-8") from None
     parameters = {**_split_pairs(param), **embed_parameters(settings, _split_pairs(embed))}
     result = msgspec.json.encode(query_mirror(settings, text, parameters))
     terminal.say_json(msgspec.json.format(result).decode())
@@ -110,5 +110,5 @@ def _load_settings(ctx: click.Context) -> Settings:
 def _split_pairs(pairs: tuple[str, ...]) -> dict[str, str]:
     parts = [pair.partition("=") for pair in pairs]
     if not all(name.isidentifier() and equals for name, equals, _ in parts):
-        raise Invalid("a parameter is not of the form NAME=TEXT", "for $name, write --param name=charge")
+        raise Invalid("invalid parameter: expected NAME=TEXT", "for example, --param name=charge sets $name")
     return {name: text for name, _, text in parts}

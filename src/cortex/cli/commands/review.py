@@ -1,4 +1,4 @@
-"""`cortex review`: the queue at a terminal, as a list, or decided by a script."""
+"""The `cortex review` command, which runs an interactive review, lists the queue, or applies a script's decisions."""
 
 import sys
 from typing import TYPE_CHECKING, Any, cast
@@ -20,15 +20,17 @@ _KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk or new
 
 @click.command(cls=CommandLine, remote=True)
 @click.argument("items", nargs=-1, metavar="[ITEM...]")
-@click.option("--kind", "kinds", multiple=True, metavar="KIND", help=f"Only {_KINDS}. May be repeated.")
+@click.option(
+    "--kind", "kinds", multiple=True, metavar="KIND", help=f"Review only this kind: {_KINDS}. May be repeated."
+)
 @click.option("--all-projects", is_flag=True, help="Review every project.")
 @click.option("--decide", "action", metavar="ACTION", help="Apply an action to the ITEMs, or to all items of a --kind.")
 @click.option("--text", help="The new text for `--decide edit`.")
 @click.option("--yes", is_flag=True, help="Confirm a decision for all items of a --kind.")
-@click.option("--undo", is_flag=True, help="Take back your latest decision, or those whose `undo` values are given.")
+@click.option("--undo", is_flag=True, help="Undo your latest decision, or those whose `undo` values you pass.")
 @click.option("--limit", type=int, metavar="N", help="List at most N items instead of asking.  [default: 50]")
 @click.option("--offset", type=int, metavar="N", help="Skip the first N items of the list.")
-@click.option("--before", metavar="CURSOR", help="Examine older facts; a list prints the cursor.")
+@click.option("--before", metavar="CURSOR", help="Review older facts, from the cursor that a list printed.")
 @click.pass_context
 def review(
     ctx: click.Context,
@@ -82,19 +84,19 @@ def _check_options(
     items: tuple[str, ...], action: str | None, selection: dict[str, Any], *, has_text: bool, undo: bool
 ) -> None:
     if undo and (action is not None or has_text or selection):
-        raise Invalid("--undo takes no other option", "run `cortex review --undo` alone")
+        raise Invalid("cannot combine --undo with other options", "run `cortex review --undo` alone")
     if items and not undo and action is None:
-        raise Invalid("no action is given for the items", "add --decide ACTION")
+        raise Invalid("no action specified for the items", "pass --decide ACTION")
     if items and selection:
-        raise Invalid("both items and a selection are given", "name items, or select them with --kind")
+        raise Invalid("cannot combine item ids with a filter", "pass item ids, or select items with --kind")
     if has_text and not items:
         raise Invalid("--text needs an item", "run `cortex review ITEM --decide edit --text TEXT`")
     if action is not None and not items and (set(selection) - {"all_projects", "before"}) != {"kinds"}:
-        raise Invalid("no items are chosen", "name items, or pass --kind without --limit and --offset")
+        raise Invalid("no items selected", "pass item ids, or --kind without --limit and --offset")
 
 
 def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, yes: bool) -> "ReviewOutcome":
-    """Decide the items of some kinds that wait now. Those that come up as a result are left for the next review."""
+    """Decide all pending items of the requested kinds. Items that these decisions create wait for the next review."""
     from msgspec import structs
 
     from cortex.cli.run import call_operation
@@ -115,9 +117,9 @@ def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, y
         pages.append([item.id for item in queue.items])
     count = counted(sum(map(len, pages)), "item")
     if pages[0] and not yes and not (terminal.is_interactive() and terminal.confirm(f"Apply `{action}` to {count}?")):
-        raise Conflict(f"nothing was decided: this would apply `{action}` to {count}", "add --yes to do it")
+        raise Conflict(f"nothing was decided: this would apply `{action}` to {count}", "pass --yes to confirm")
     decisions = (decode(deciding.decide, {"items": ids, "action": action}) for ids in pages if ids)
     outcome = join_outcomes([call_operation(settings, decision) for decision in decisions])
-    notes = [] if pages[0] else ["No item of that kind waits."]
+    notes = [] if pages[0] else ["There are no items of that kind to review."]
     notes += [f"Older facts were not examined: add --before={queue.older}"] if queue.older else []
     return structs.replace(outcome, notes=[*outcome.notes, *notes])

@@ -1,4 +1,4 @@
-"""`cortex serve`: a node that a team can leave running."""
+"""The `cortex serve` command, which runs a long-lived server."""
 
 import gc
 
@@ -9,20 +9,20 @@ from cortex.cli.load_settings import load
 
 
 @click.command(cls=CommandLine)
-@click.option("--host", metavar="ADDRESS", help="Where to listen.  [default: 127.0.0.1]")
-@click.option("--port", metavar="N", help="Its port; 0 takes a free one.  [default: 8484]")
-@click.option("--mcp-port", metavar="N", help="A second port, for MCP alone.")
-@click.option("--http2", is_flag=True, help="Speak HTTP/2 as well.")
-@click.option("--edge-mode", is_flag=True, help="Keep caches and models within a small device.")
+@click.option("--host", metavar="ADDRESS", help="The address to listen on.  [default: 127.0.0.1]")
+@click.option("--port", metavar="N", help="The port to listen on; 0 picks a free one.  [default: 8484]")
+@click.option("--mcp-port", metavar="N", help="A second port that serves only MCP.")
+@click.option("--http2", is_flag=True, help="Also accept HTTP/2.")
+@click.option("--edge-mode", is_flag=True, help="Limit memory use for a small device.")
 @click.pass_context
 def serve(
     ctx: click.Context, host: str | None, port: str | None, mcp_port: str | None, *, http2: bool, edge_mode: bool
 ) -> int:
-    """Serve this memory to others: REST, MCP and a dashboard on one port.
+    """Run a server with REST, MCP and a dashboard on one port.
 
-    Prints its URL. Whoever calls needs a key, which `cortex key create` makes. Ends with Ctrl-C.
+    The server prints its URL and runs until you press Ctrl-C. Clients need an API key from `cortex key create`.
     """
-    # All of what is loaded now stays: to look for garbage in it would only put off the first answer.
+    # Objects created during start-up are never freed, so collecting garbage now would only delay the first response.
     gc.disable()
     from cortex.cli import terminal
     from cortex.cli.node import run

@@ -1,4 +1,4 @@
-"""`cortex stop`: end the background processes."""
+"""The `cortex stop` command, which stops the background processes."""
 
 import os
 import signal
@@ -18,13 +18,12 @@ from cortex.settings import Settings
 
 
 class StoppedProcesses(Struct, frozen=True, kw_only=True):
-    """The ids of the processes that were ended."""
+    """The ids of the stopped processes."""
 
     resident: list[int]
     code_worker: list[int]
 
     def describe(self) -> list[str]:
-        """One line for each process."""
         processes = (("resident process", self.resident), ("code worker", self.code_worker))
         return [f"stopped the {name} (process {pid})" for name, pids in processes for pid in pids]
 
@@ -32,9 +31,10 @@ class StoppedProcesses(Struct, frozen=True, kw_only=True):
 @click.command(cls=CommandLine)
 @click.pass_context
 def stop(ctx: click.Context) -> None:
-    """Stop the resident process and the code worker.
+    """Stop Cortex's background processes.
 
-    Nothing is lost. The next command or hook that needs one of them starts it again.
+    These are the resident process and the code worker. No data is lost, and the next command or hook that needs one of
+    them starts it again.
     """
     options = globals_of(ctx)
     stopped = stop_background(load(options).settings)
@@ -45,9 +45,9 @@ def stop(ctx: click.Context) -> None:
 
 
 def stop_background(settings: Settings) -> StoppedProcesses:
-    """End both processes and wait for that. Raises Unavailable if one cannot be reached."""
+    """Stop both processes and wait for them to exit. Raise Unavailable if one cannot be reached."""
     try:
-        # In this order, since a command in the resident process would start the worker again.
+        # Stop the resident process first, because a command running in it could restart the worker.
         resident.await_start(settings.home)
         try:
             residents = _stop_resident(settings.home)
@@ -60,7 +60,10 @@ def stop_background(settings: Settings) -> StoppedProcesses:
 
 
 def _stop_resident(home: Path) -> list[int]:
-    """Kill a process that hangs. Its id can be trusted, since it still holds the lock in which it wrote it."""
+    """Stop the resident process, and kill it if it hangs.
+
+    Its pid cannot be stale, because the process still holds the lock on the file that contains the pid.
+    """
     try:
         return resident.stop(home)
     except TimedOut:

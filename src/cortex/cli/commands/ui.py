@@ -1,4 +1,4 @@
-"""`cortex ui`: the dashboard of the local memory, in the browser."""
+"""The `cortex ui` command, which opens the local dashboard in a browser."""
 
 import os
 import sys
@@ -14,15 +14,15 @@ from cortex.cli.load_settings import load
 
 
 @click.command(cls=CommandLine, remote=True)
-@click.option("--no-open", is_flag=True, help="Only print the link.")
+@click.option("--no-open", is_flag=True, help="Print the link without opening a browser.")
 @click.pass_context
 def ui(ctx: click.Context, *, no_open: bool) -> int:
-    """Open the dashboard in the browser.
+    """Open the dashboard in a browser.
 
-    It needs no API key. The link signs you in once, and only on this machine; run the command again for a new one. The
-    dashboard stops after an hour without use, when you sign out, or with Ctrl-C.
+    No API key is needed. The link signs you in once, and only on this machine; run the command again for a new one. The
+    dashboard stops after an hour without use, when you sign out, or when you press Ctrl-C.
 
-    If the settings name a node (`--url`), this opens the node's dashboard, which asks for an API key.
+    With --url, this opens that server's dashboard, which asks for an API key.
     """
     given = globals_of(ctx)
     settings = load(given).settings
@@ -36,7 +36,7 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
 
     if settings.url is not None:
         print_link(
-            settings.url, "This memory is on a node. Sign in there with your API key; it shows no private facts."
+            settings.url, "This is the server's dashboard. Sign in with your API key. It does not show private facts."
         )
         if not no_open:
             _open_browser(settings.url)
@@ -48,7 +48,7 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
 
     checks_user = socket_owner.can_identify_browser()
 
-    def ready(link: str) -> None:
+    def on_ready(link: str) -> None:
         print_link(link, f"The link works once, within {LINK_MINUTES} minutes. Press Ctrl-C to stop the dashboard.")
         if not no_open:
             _open_secret_link(link, checks_user=checks_user)
@@ -58,7 +58,7 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
         "idle": f"it was not used for {IDLE_MINUTES} minutes",
         "signed out": "you signed out",
     }
-    if ending := serve_dashboard(settings, ready, checks_user=checks_user):
+    if ending := serve_dashboard(settings, on_ready, checks_user=checks_user):
         terminal.note([f"The dashboard stopped because {reasons[ending]}. Run `cortex ui` to open it again."])
     return 0
 

@@ -1,4 +1,4 @@
-"""Files that are imported again when they change, until somebody says stop."""
+"""Polling of imported files, so that they are imported again when they change."""
 
 import signal
 import time
@@ -11,12 +11,12 @@ from cortex.cli import terminal
 from cortex.errors import CortexError
 
 WATCH_PAUSE_SECONDS = 0.5
-# A pause is at least so many times as long as the work before it: a large folder is looked at less often.
+# Each pause is at least this many times as long as the preceding work, so large folders are polled less often.
 _PAUSE_PER_WORK = 30
 
 
 class FileStamp(NamedTuple):
-    """What tells a file from itself before a change."""
+    """The file attributes that reveal a change."""
 
     modified_ns: int
     size: int
@@ -28,22 +28,22 @@ ImportChanged = Callable[[Collection[Path]], None]
 
 
 def file_stamps(paths: Iterable[Path]) -> dict[Path, FileStamp | None]:
-    """How files are now; None for one that is not there."""
-    return {path: _stamp(path) for path in paths}
+    """Return the current stamp of each file, or None for a missing file."""
+    return {path: _read_stamp(path) for path in paths}
 
 
 def watch(imported: Mapping[Path, FileStamp | None], list_files: ListFiles, import_changed: ImportChanged) -> None:
-    """Hand on the files that were changed, added or deleted since they were `imported`.
+    """Call `import_changed` with the files that are changed, added or deleted relative to the `imported` stamps.
 
-    Returns when the process is interrupted or told to end.
+    Return on Ctrl-C or SIGTERM.
     """
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    there = sum(stamp is not None for stamp in imported.values())
+    file_count = sum(stamp is not None for stamp in imported.values())
     try:
-        terminal.note([f"watching {counted(there, 'file')} and what is new beside them; Ctrl-C ends it"])
+        terminal.note([f"watching {counted(file_count, 'file')} for changes, and for new files; press Ctrl-C to stop"])
         _poll(dict(imported), list_files, import_changed)
     except KeyboardInterrupt:
-        terminal.note(["watching ended"])
+        terminal.note(["stopped watching"])
 
 
 def _poll(imported: dict[Path, FileStamp | None], list_files: ListFiles, import_changed: ImportChanged) -> None:
@@ -58,7 +58,7 @@ def _poll(imported: dict[Path, FileStamp | None], list_files: ListFiles, import_
                 started = time.thread_time()
             now = file_stamps(imported)
             pause = _PAUSE_PER_WORK * (time.thread_time() - started)
-            # Not while it is still written: it has to be the same as at the last look.
+            # Wait until a file is unchanged between two polls, because it may still be being written.
             changed = {path: stamp for path, stamp in now.items() if imported[path] != stamp == before.get(path)}
             before = now
             if changed:
@@ -66,15 +66,15 @@ def _poll(imported: dict[Path, FileStamp | None], list_files: ListFiles, import_
             imported |= changed
             last_error = ""
         except CortexError as error:
-            # Such as a node that is away: the files stay to be imported.
+            # For example, the server is down. The files are retried on the next poll.
             if last_error != error.message:
                 last_error = error.message
-                terminal.note([f"error ({error.kind}): {terminal.one_line(last_error)}", "  it is tried again"])
+                terminal.note([f"error ({error.kind}): {terminal.one_line(last_error)}", "  retrying"])
 
 
-def _stamp(path: Path) -> FileStamp | None:
+def _read_stamp(path: Path) -> FileStamp | None:
     try:
-        found = path.stat()
+        status = path.stat()
     except OSError:
         return None
-    return FileStamp(found.st_mtime_ns, found.st_size, found.st_ino)
+    return FileStamp(status.st_mtime_ns, status.st_size, status.st_ino)

@@ -1,4 +1,4 @@
-"""`cortex witness serve`: cosign the checkpoints of other people's ledgers."""
+"""The `cortex witness serve` command, which cosigns the checkpoints of other people's ledgers."""
 
 from pathlib import Path
 
@@ -11,26 +11,31 @@ _PORT = 8485
 
 
 @click.command(cls=CommandLine)
-@click.option("--host", default="127.0.0.1", metavar="ADDRESS", help="Where to listen.  [default: 127.0.0.1]")
-@click.option("--port", type=click.IntRange(0, 65_535), default=_PORT, metavar="N", help="[default: 8485]")
+@click.option("--host", default="127.0.0.1", metavar="ADDRESS", help="The address to listen on.  [default: 127.0.0.1]")
+@click.option(
+    "--port", type=click.IntRange(0, 65_535), default=_PORT, metavar="N", help="The port to listen on.  [default: 8485]"
+)
 @click.option(
     "--state",
     type=click.Path(path_type=Path),
     metavar="FILE",
-    help="What it has seen; its key lies beside it.  [default: witness.db in Cortex's home]",
+    help="The state file. The signing key is stored next to it.  [default: witness.db in Cortex's home]",
 )
 @click.option(
     "--logs",
     type=click.Path(path_type=Path),
     metavar="FILE",
-    help="The logs it knows, one `log <vkey>` a line.  [default: witness.logs in Cortex's home]",
+    help="The logs to cosign, one `log <vkey>` per line.  [default: witness.logs in Cortex's home]",
 )
-@click.option("--name", default="cortex-witness", metavar="NAME", help="Name of its key.  [default: cortex-witness]")
+@click.option(
+    "--name", default="cortex-witness", metavar="NAME", help="The signing key's name.  [default: cortex-witness]"
+)
 @click.pass_context
 def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Path | None, name: str) -> int:
-    """Cosign the checkpoints of the logs that are named in a file, and never two histories of one.
+    """Run a witness that cosigns ledger checkpoints.
 
-    Prints its URL and key, which is what goes into the setting `witnesses` of those who use it. Ends with Ctrl-C.
+    The witness signs only for the logs listed in --logs, and never signs two conflicting histories of a log. It prints
+    its URL and public key, which users add to their `witnesses` setting. Press Ctrl-C to stop it.
     """
     import logging
     import sys
@@ -43,10 +48,10 @@ def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Pa
 
     given = globals_of(ctx)
     home = load(given).settings.home
-    place = state or home / "witness.db"
-    private_files.make_folder(place.parent)
+    state_path = state or home / "witness.db"
+    private_files.make_folder(state_path.parent)
 
-    def ready(target: str) -> None:
+    def print_address(target: str) -> None:
         url, _, vkey = target.partition(" ")
         if given.json:
             terminal.say_json(msgspec.json.encode({"url": url, "vkey": vkey}).decode())
@@ -54,5 +59,5 @@ def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Pa
             terminal.say([target])
 
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="cortex witness: %(levelname)s: %(message)s")
-    witness.serve(place, logs or home / "witness.logs", host=host, port=port, name=name, ready=ready)
+    witness.serve(state_path, logs or home / "witness.logs", host=host, port=port, name=name, ready=print_address)
     return 0

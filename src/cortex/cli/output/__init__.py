@@ -1,1 +1,1 @@
-"""Results as lines for people: a module for each subject."""
+"""Text output of results, with one module per subject."""

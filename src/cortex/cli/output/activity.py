@@ -1,4 +1,4 @@
-"""Agent sessions and clients as lines for people."""
+"""Text output of agent sessions and clients."""
 
 from collections.abc import Iterator, Sequence
 
@@ -11,7 +11,7 @@ from cortex.memory.recall.fact_lines import age
 from cortex.ops.activity.labels import describe_event, describe_state
 from cortex.ops.activity.model import Activity, ActivityEvent, ActivityTotal, AgentSession, ClientActivity, ToldFact
 
-INSTALL_HINT = "`cortex install` connects Claude Code, Codex, Cursor and others"
+INSTALL_HINT = "run `cortex install` to connect Claude Code, Codex, Cursor and others"
 
 _HEADINGS = ("session", "client", "project", "last", "briefed", "added", "tools", "stored", "tokens")
 _TEXT_COLUMNS = 4
@@ -19,9 +19,9 @@ _INDENT = " " * 4
 
 
 def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
-    """A table of sessions, or each session in full if the events were asked for."""
+    """Render a table of sessions, or each session in full if the result includes events."""
     if activity.other_clients:
-        yield f"That client has no sessions. These clients do: {one_line(', '.join(activity.other_clients))}."
+        yield f"That client has no sessions. Clients with sessions: {one_line(', '.join(activity.other_clients))}."
     elif not activity.sessions:
         yield "No agent sessions are recorded."
         yield from details(list_client_rows(activity.clients, screen))
@@ -32,14 +32,14 @@ def render_activity(activity: Activity, screen: Screen) -> Iterator[str]:
     else:
         yield from _render_table(activity.sessions, screen)
         yield ""
-        yield "Facts: in the briefing, added by hooks, returned by tools, stored or changed."
-        yield f"One session in full: cortex activity {activity.sessions[0].id}"
+        yield "Columns count facts: briefed at the start, added by hooks, returned by tools, stored or changed."
+        yield f"To show one session in full: cortex activity {activity.sessions[0].id}"
     if activity.more:
-        yield "There are earlier sessions: raise --limit, or choose with --client."
+        yield "To see earlier sessions, raise --limit or filter with --client."
 
 
 def list_client_rows(clients: Sequence[ClientActivity], screen: Screen) -> Iterator[tuple[str, str]]:
-    """The rows of a listing for the clients. Without an installed one, a row says how to connect one."""
+    """Yield a row for each client. If none is installed, add a row that explains how to connect one."""
     texts = [_describe_client(client, screen) for client in clients]
     if not any(client.installed for client in clients):
         texts.append(f"none installed: {INSTALL_HINT}")
@@ -50,7 +50,7 @@ def list_client_rows(clients: Sequence[ClientActivity], screen: Screen) -> Itera
 def _describe_client(client: ClientActivity, screen: Screen) -> str:
     parts = ["installed"] if client.installed else []
     parts.append(f"last used {age(client.last_used_at, screen.now)} ago" if client.last_used_at else "no use recorded")
-    parts += [] if client.keeps_sessions else ["keeps no sessions"]
+    parts += [] if client.keeps_sessions else ["sessions not recorded"]
     return f"{client.name}: {', '.join(parts)}"
 
 
@@ -79,7 +79,7 @@ def _render_session(session: AgentSession, screen: Screen) -> Iterator[str]:
             ("added by hooks", _describe_total(session.prompts)),
             ("from tools", f"{_describe_total(session.tools)}, in {counted(session.tools.events, 'call')}"),
             ("stored or changed", _describe_total(session.changes)),
-            ("told in all", counted(session.tokens, "token")),
+            ("total sent", counted(session.tokens, "token")),
         ]
     )
     for number, event in enumerate(session.events):

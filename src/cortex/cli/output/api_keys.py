@@ -1,4 +1,4 @@
-"""API keys on the command line."""
+"""Text output of API keys."""
 
 from collections.abc import Iterator
 
@@ -7,46 +7,44 @@ from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
 
 
 def created(key: NewApiKey, screen: Screen) -> Iterator[str]:
-    """The key on a line of its own, so that it can be copied."""
+    """Put the secret on its own line, so that it is easy to copy."""
     yield key.secret
-    yield f"  {_line(key)}"
-    yield "  Shown this once: whoever calls a node sends it as `Authorization: Bearer …`."
-    yield from _confirmations(key)
+    yield f"  {_format_key(key)}"
+    yield "  This key is shown only once. Clients send it as `Authorization: Bearer …`."
+    yield from _format_confirmations(key)
 
 
-def listed(found: ApiKeys, screen: Screen) -> Iterator[str]:
-    """A line for each key."""
-    for key in found.keys:
-        yield _line(key)
-    if not found.keys:
-        yield "There are no keys; `cortex key create --name N` makes one."
+def listed(result: ApiKeys, screen: Screen) -> Iterator[str]:
+    for key in result.keys:
+        yield _format_key(key)
+    if not result.keys:
+        yield "No API keys. To create one, run `cortex key create --name NAME`."
 
 
 def revoked(key: ApiKey, screen: Screen) -> Iterator[str]:
-    """The key that is refused from now on."""
-    yield _line(key)
-    yield from _confirmations(key)
+    yield _format_key(key)
+    yield from _format_confirmations(key)
 
 
-def _confirmations(key: ApiKey) -> Iterator[str]:
+def _format_confirmations(key: ApiKey) -> Iterator[str]:
     if done := [node for node, confirmed in key.confirmed.items() if confirmed]:
-        yield f"  In force on {one_line(', '.join(done))}."
+        yield f"  Applied on {one_line(', '.join(done))}."
     if waiting := [node for node, confirmed in key.confirmed.items() if not confirmed]:
-        yield f"  Not yet on {one_line(', '.join(waiting))}: a member learns of it once it reaches a majority."
+        yield f"  Pending on {one_line(', '.join(waiting))} until the member can reach a majority of the cluster."
 
 
-def _line(key: ApiKey) -> str:
-    told = [one_line(key.name), ", ".join(key.scopes)]
-    told.append("all projects" if key.projects is None else f"projects {one_line(', '.join(key.projects))}")
+def _format_key(key: ApiKey) -> str:
+    parts = [one_line(key.name), ", ".join(key.scopes)]
+    parts.append("all projects" if key.projects is None else f"projects {one_line(', '.join(key.projects))}")
     if key.agent is not None:
-        told.append(f"as {key.agent}")
+        parts.append(f"as {key.agent}")
     if key.per_minute is not None:
-        told.append(f"{key.per_minute} a minute")
+        parts.append(f"{key.per_minute} per minute")
     if key.expires_at is not None:
-        told.append(f"{'expired' if key.expired else 'expires'} {key.expires_at[:19]}Z")
+        parts.append(f"{'expired' if key.expired else 'expires'} {key.expires_at[:19]}Z")
     if key.revoked_at is not None:
-        told.append(f"revoked {key.revoked_at}")
+        parts.append(f"revoked {key.revoked_at}")
     elif key.last_used_at is not None:
-        told.append(f"last used {key.last_used_at}")
-    told.append(key.id)  # which the node's log names
-    return "  ".join(told)
+        parts.append(f"last used {key.last_used_at}")
+    parts.append(key.id)  # the server's log identifies keys by this id
+    return "  ".join(parts)

@@ -1,4 +1,4 @@
-"""Conflicts, the comparison with peers and the end of a fork, as lines for people."""
+"""Text output of sync conflicts, peer comparisons and rejoined forks."""
 
 import json
 from collections.abc import Iterator
@@ -13,16 +13,15 @@ from cortex.ops.cluster.rejoin import Rejoined
 
 
 def render_conflicts(page: ConflictList, screen: Screen) -> Iterator[str]:
-    """Both sides of each conflict in full, and how to settle one."""
     for conflict in page.conflicts:
-        settled = f"  settled at {conflict.settled_at}" if conflict.settled_at else ""
+        settled = f"  resolved at {conflict.settled_at}" if conflict.settled_at else ""
         yield f"{short(conflict.fact_id)}  {one_line(conflict.project)}{settled}"
         yield from _render_side("kept ", conflict.kept)
         yield from _render_side("other", conflict.other)
     if page.next:
         yield f"more with --cursor {page.next}"
     if page.open:
-        yield f"{counted(page.open, 'open conflict')}; `cortex cluster settle ID --keep kept|other` settles one"
+        yield f"{counted(page.open, 'open conflict')}; resolve one with `cortex cluster settle ID --keep kept|other`"
     else:
         yield "no open conflicts"
 
@@ -35,14 +34,12 @@ def _render_side(label: str, side: ConflictSide) -> Iterator[str]:
 
 
 def render_settled(result: SettledConflict, screen: Screen) -> Iterator[str]:
-    """What the fact says now."""
     fact = result.fact
     yield f"{short(fact.id)}  {'(retracted) ' if fact.retired_at else ''}{one_line(fact.content)}"
-    yield f"settled {counted(result.settled, 'conflict')}"
+    yield f"resolved {counted(result.settled, 'conflict')}"
 
 
 def render_check(report: ClusterCheck, screen: Screen) -> Iterator[str]:
-    """A line for each peer."""
     for peer in report.peers:
         yield one_line(_describe_peer(peer) + (f" ({peer.error})" if peer.error else ""))
 
@@ -50,19 +47,22 @@ def render_check(report: ClusterCheck, screen: Screen) -> Iterator[str]:
 def _describe_peer(peer: PeerCheck) -> str:
     return {
         "equal": f"✓ {peer.node} has the same facts",
-        "different": f"✗ {peer.node} has the same entries but other facts, among them {', '.join(peer.facts)}:"
-        " `cortex ledger verify` on both says which is wrong",
-        "forked": f"✗ {peer.node} holds another history of {', '.join(peer.forks)} (SPLIT_VIEW):"
-        " run `cortex cluster rejoin` on the copied file",
-        "syncing": f"? {peer.node} is not in step yet, {peer.buckets} of 256 digests differ: check again later",
-        "unreachable": f"? {peer.node} could not be asked",
+        "different": (
+            f"✗ {peer.node} has the same entries but different facts, including {', '.join(peer.facts)}: run `cortex "
+            "ledger verify` on both to see which is wrong"
+        ),
+        "forked": (
+            f"✗ {peer.node} has a different history of {', '.join(peer.forks)} (SPLIT_VIEW): run `cortex cluster "
+            "rejoin` on the node whose database was copied"
+        ),
+        "syncing": f"? {peer.node} is still syncing ({peer.buckets} of 256 digests differ): check again later",
+        "unreachable": f"? {peer.node} is unreachable",
     }[peer.state]
 
 
 def render_rejoined(result: Rejoined, screen: Screen) -> Iterator[str]:
-    """A line for each fork that was ended."""
     for log in result.logs:
         yield f"rejoined {one_line(log.origin)}: {counted(log.stored_again, 'change')} stored again under a new origin"
     if not result.logs:
-        yield "nothing to do: no peer that answered holds another history"
+        yield "nothing to do: no reachable peer has a different history"
     yield from map(one_line, result.notes)

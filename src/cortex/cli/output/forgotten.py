@@ -12,13 +12,13 @@ _PREVIEW_CHARS = 300
 
 
 def render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> Iterator[str]:
-    """The newest of the facts, unless they were erased, and how many went."""
+    """List the newest selected facts, unless they were erased, and the number removed."""
     for fact in result.newest:
         yield from facts.wrap_fact(fact, screen, _PREVIEW_CHARS)
     if result.newest and (more := result.facts - len(result.newest)):
         yield f"and {more:,} more"
     if not result.facts:
-        yield "no fact matches"
+        yield "no matching facts"
     elif result.state == "retracted":
         yield f"{counted(result.facts, 'fact')} retracted"
     elif isinstance(result, ForgottenFacts) and result.state != "preview":

@@ -1,4 +1,4 @@
-"""Entities, what is round them, and paths, as lines for people."""
+"""Text output of entities, their neighbours, and paths between them."""
 
 from collections.abc import Iterable, Iterator
 
@@ -9,61 +9,65 @@ from cortex.memory.graph.traversal import EntitySummary, GraphEdge
 from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
 
 
-def entities(found: EntityList, screen: Screen) -> Iterator[str]:
-    """One entity a line: `redis  name  facts: 3`."""
-    width = max((cells(one_line(entity.name)) for entity in found.entities), default=0)
-    for entity in found.entities:
-        yield screen.line([(_entity(entity, min(width, 40)), False)])
-    if not found.entities:
+def entities(result: EntityList, screen: Screen) -> Iterator[str]:
+    """Render one entity per line: `redis  name  facts: 3`."""
+    width = max((cells(one_line(entity.name)) for entity in result.entities), default=0)
+    for entity in result.entities:
+        yield screen.line([(_format_entity(entity, min(width, 40)), False)])
+    if not result.entities:
         yield "no entities"
-    if found.more:
-        yield "more: raise --limit, or give --query or --kind"
-    yield from _pending(found.pending)
+    if result.more:
+        yield "more: raise --limit, or filter with --query or --kind"
+    yield from _format_pending(result.pending)
 
 
-def neighbourhood(found: Neighbourhood, screen: Screen) -> Iterator[str]:
-    """The entity, then its edges, then what was reached."""
-    yield screen.line([(one_line(found.entity), True), (f"  {one_line(found.kind)}{_facts(found.evidence)}", False)])
-    yield from _edges(found.edges, screen)
-    reached = [node for node in found.nodes if node.hops > 1]
+def neighbourhood(result: Neighbourhood, screen: Screen) -> Iterator[str]:
+    """Render the entity, its edges, and the entities that are more than one hop away."""
+    yield screen.line(
+        [(one_line(result.entity), True), (f"  {one_line(result.kind)}{_format_evidence(result.evidence)}", False)]
+    )
+    yield from _format_edges(result.edges, screen)
+    reached = [node for node in result.nodes if node.hops > 1]
     if reached:
         yield "further away:"
         for node in reached:
-            yield screen.line([(f"  {node.hops} hops  {_entity(node, 0)}", False)])
-    if not found.edges:
-        yield "  related to nothing else"
-    if found.more:
+            yield screen.line([(f"  {node.hops} hops  {_format_entity(node, 0)}", False)])
+    if not result.edges:
+        yield "  no related entities"
+    if result.more:
         yield "more: raise --limit"
-    yield from _pending(found.pending)
+    yield from _format_pending(result.pending)
 
 
-def path(found: EntityPath, screen: Screen) -> Iterator[str]:
-    """The entities of a path in a row, then each step with the facts behind it."""
-    if found.nodes:
-        yield screen.line([(" → ".join(one_line(node.name) for node in found.nodes), True)])
-        yield from _edges(found.edges, screen)
+def path(result: EntityPath, screen: Screen) -> Iterator[str]:
+    """Render the path on one line, then each edge with its supporting facts."""
+    if result.nodes:
+        yield screen.line([(" → ".join(one_line(node.name) for node in result.nodes), True)])
+        yield from _format_edges(result.edges, screen)
     else:
-        yield "no path" if found.complete else "no path found before the search was given up: try fewer --hops"
-    yield from _pending(found.pending)
+        yield "no path" if result.complete else "the search reached its limit before finding a path: try fewer --hops"
+    yield from _format_pending(result.pending)
 
 
-def _edges(edges: Iterable[GraphEdge], screen: Screen) -> Iterator[str]:
+def _format_edges(edges: Iterable[GraphEdge], screen: Screen) -> Iterator[str]:
     for edge in edges:
-        said = one_line(edge.predicate).replace("_", " ")
+        predicate = one_line(edge.predicate).replace("_", " ")
         count = f" ×{edge.weight}" if edge.weight > 1 else ""
-        text = f"  {one_line(edge.subject)}  {said}  {one_line(edge.object)}{count}{_facts(edge.evidence)}"
+        text = (
+            f"  {one_line(edge.subject)}  {predicate}  {one_line(edge.object)}{count}{_format_evidence(edge.evidence)}"
+        )
         yield screen.line([(text, False)])
 
 
-def _entity(entity: EntitySummary, width: int) -> str:
+def _format_entity(entity: EntitySummary, width: int) -> str:
     name = one_line(entity.name)
     return f"{name}{' ' * (width - cells(name))}  {one_line(entity.kind)}  facts: {entity.facts}"
 
 
-def _facts(ids: list[str]) -> str:
+def _format_evidence(ids: list[str]) -> str:
     return f"  ({', '.join(map(short, ids))})" if ids else ""
 
 
-def _pending(count: int) -> Iterator[str]:
+def _format_pending(count: int) -> Iterator[str]:
     if count:
-        yield f"still to be looked through: {counted(count, 'fact')}"
+        yield f"not yet scanned for entities: {counted(count, 'fact')}"

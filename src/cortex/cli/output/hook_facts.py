@@ -1,4 +1,4 @@
-"""The facts that a hook may tell, for a person."""
+"""Text output of the facts that a hook would add to a prompt."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""How a device stands to its hub, and what a round moved."""
+"""Text output of a device's hub status and sync results."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
@@ -15,41 +15,39 @@ if TYPE_CHECKING:  # `status` should not import the operations on hubs
 
 
 def render_status(status: HubStatus, screen: Screen) -> Iterator[str]:
-    """The hub, what waits, and what needs attention."""
-    yield from plain.details(list(_status_rows(status)))
-    yield from _warnings(status.forked, status.clock_ahead)
+    yield from plain.details(list(_list_status_rows(status)))
+    yield from _format_warnings(status.forked, status.clock_ahead)
     yield from map(one_line, status.notes)
 
 
 def render_synced(result: "HubSynced", screen: Screen) -> Iterator[str]:
-    """What went each way."""
     received = counted(result.received, "entry", "entries")
     votes = f" and {counted(result.votes_sent, 'vote')}" if result.votes_sent else ""
     yield f"received {received}, sent {result.sent:,}{votes} in {result.ms / 1_000:.1f} s"
     if result.votes_refused:
-        yield f"the hub refused {counted(result.votes_refused, 'vote')}: `cortex hub status` says why"
-    yield from _warnings(result.forked, result.clock_ahead)
+        yield f"the hub rejected {counted(result.votes_refused, 'vote')}: see `cortex hub status` for the reasons"
+    yield from _format_warnings(result.forked, result.clock_ahead)
     if result.pending and result.received:
-        yield f"{counted(result.pending, 'text')} to embed: `cortex embed` does it now, a running server by itself"
+        yield f"{counted(result.pending, 'text')} not embedded yet: run `cortex embed`, unless a server is running"
 
 
-def _status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:
+def _list_status_rows(status: HubStatus) -> Iterator[tuple[str, str]]:
     if status.url is not None:
         yield "hub", status.url + (" (not reachable)" if status.reachable is False else "")
         yield "state", describe_lag(status)
         yield "last sync", status.synced_at or "never"
     elif status.last_error is None:
-        yield "hub", "none: `cortex hub set URL --key KEY` chooses one"
+        yield "hub", "none: set one with `cortex hub set URL --key KEY`"
     if status.last_error is not None:
         yield "last error", one_line(status.last_error)
     for vote in status.votes_refused:
-        yield "vote refused", one_line(f"{short(vote.fact)} by {vote.agent}: {vote.why}")
+        yield "vote rejected", one_line(f"{short(vote.fact)} by {vote.agent}: {vote.why}")
     for device in status.device_states:
         yield "device", one_line(describe_device(device))
 
 
-def _warnings(forked: list[str], clock_ahead: list[str]) -> Iterator[str]:
+def _format_warnings(forked: list[str], clock_ahead: list[str]) -> Iterator[str]:
     for origin in forked:
-        yield f"SPLIT_VIEW: the hub holds another history of {one_line(origin)}; run `cortex cluster rejoin` here"
+        yield f"SPLIT_VIEW: the hub has a different history of {one_line(origin)}; run `cortex cluster rejoin` here"
     for origin in clock_ahead:
-        yield f"CLOCK_AHEAD: {one_line(origin)} has entries from the future; check the clocks there and here"
+        yield f"CLOCK_AHEAD: {one_line(origin)} has entries dated in the future; check the clocks on both machines"

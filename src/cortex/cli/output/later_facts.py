@@ -1,4 +1,4 @@
-"""The lines below a fact that show later facts on its subject."""
+"""The lines below a fact that show later facts on the same subject."""
 
 from collections.abc import Iterator
 
@@ -12,7 +12,7 @@ _TEXT_CHARS_MAX = 400
 
 
 def later_lines(later: list[Fact], screen: Screen, indent: str = "") -> Iterator[str]:
-    """A line for each fact. In a narrow terminal the label has a line of its own, to leave room for the texts."""
+    """Yield a line for each fact. On a terminal the label gets its own line, to leave room for the texts."""
     label = f"{indent}{LATER_LABEL}:"
     if later and screen.width is not None:
         yield label

@@ -1,4 +1,4 @@
-"""Render the results of operations on the facts ledger and the votes log."""
+"""Text output of operations on the facts ledger and the votes log."""
 
 from collections.abc import Iterable, Iterator
 
@@ -23,18 +23,18 @@ from cortex.ops.votes.history_and_proofs import ProofOfVote, VoteHistory, VoteLo
 from cortex.ops.votes.log import VoteLogHead
 from cortex.ops.votes.resubmit import LeftBallot, Resubmitted
 
-_OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ kept by", "seen": "✗ refused by", "failed": "– not had:"}
+_OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ stored by", "seen": "✗ refused by", "failed": "– no response from"}
 
 
 def verification(report: Verification, screen: Screen) -> Iterator[str]:
-    """What was checked of each log, each finding, and the verdict; never more than was checked."""
-    own = {log.origin.rpartition("/")[0] for log in report.logs if log.active}
+    """Render the checks of each log, the findings and the verdict, which never claims more than was checked."""
+    own_nodes = {log.origin.rpartition("/")[0] for log in report.logs if log.active}
     for log in report.logs:
-        whose = "earlier" if log.origin.rpartition("/")[0] in own else "of another node"
-        yield from _describe_log(one_line(log.origin) + ("" if log.active else f"  ({whose})"), log, log.signatures)
-        yield f"     remembered outside the file: {log.memory}"
+        owner = "earlier" if log.origin.rpartition("/")[0] in own_nodes else "from another node"
+        yield from _describe_log(one_line(log.origin) + ("" if log.active else f"  ({owner})"), log, log.signatures)
+        yield f"     checkpoint saved outside the database: {log.memory}"
     yield from _list_findings(report)
-    yield _verdict(report)
+    yield _format_verdict(report)
 
 
 def _describe_log(name: str, log: LogChecked | VotesReport, checkpoint_key: str) -> Iterator[str]:
@@ -48,122 +48,123 @@ def _list_findings(report: Verification | VotesReport) -> Iterator[str]:
     yield from lines.list_findings(report, one_line)
 
 
-def _verdict(report: Verification) -> str:
+def _format_verdict(report: Verification) -> str:
     texts = f", {counted(report.revisions, 'text')}, {report.erased:,} forgotten" if "text" in report.passes else ""
-    sums = f"{count_entries(report.entries)}{texts}"
+    totals = f"{count_entries(report.entries)}{texts}"
     earlier = sum(log.checked_from for log in report.logs)
     if not report.ok:
-        return f"✗ {lines.describe_failure(report)} ({sums} checked)"
+        return f"✗ {lines.describe_failure(report)} ({totals} checked)"
     if not report.logs:
-        return "nothing was checked: this file has no ledger yet"
+        return "nothing was checked: this database has no ledger yet"
     if report.unchecked:
-        return lines.describe_unchecked(report, sums, one_line)
+        return lines.describe_unchecked(report, totals, one_line)
     if earlier:
-        return f"✓ nothing wrong in what is new ({sums}); not checked again: {count_entries(earlier)} before"
+        return f"✓ new entries valid ({totals}); {count_entries(earlier)} from earlier runs not checked again"
     roots = sum(log.checkpoints for log in report.logs)
     unread = "" if "text" in report.passes else "; the texts were not checked"
-    return f"✓ chain valid ({sums}, {counted(roots, 'checkpoint')}{unread})"
+    return f"✓ chain valid ({totals}, {counted(roots, 'checkpoint')}{unread})"
 
 
-def initialized(found: Initialized, screen: Screen) -> Iterator[str]:
-    """Where everything is, the lines for whoever is to verify it, and last the key that is shown once."""
-    own = {"trust", "api_key", "vkey", "votes_vkey"}  # the trust lines hold both vkeys
-    shown = {name.replace("_", " "): value for name, value in structs.asdict(found).items() if name not in own}
+def initialized(result: Initialized, screen: Screen) -> Iterator[str]:
+    """Render the file locations, the lines for a verifier's trust file, and finally the first API key."""
+    excluded = {"trust", "api_key", "vkey", "votes_vkey"}  # the trust lines hold both vkeys
+    shown = {name.replace("_", " "): value for name, value in structs.asdict(result).items() if name not in excluded}
     yield from details(shown.items())
     yield ""
-    yield "For whoever is to check an export or a proof; hand it over another way than that:"
-    yield from found.trust
+    yield "Anyone who verifies an export or a proof needs these lines. Send them through a separate channel:"
+    yield from result.trust
     yield ""
-    if found.api_key is None:
-        yield "No API key was made, since there was one before: `cortex key create --name N` makes another."
+    if result.api_key is None:
+        yield "An API key already exists, so none was created. For another, run `cortex key create --name NAME`."
         return
-    yield "The first API key, shown this once: programs send it to `cortex serve`, people sign in with it."
-    yield found.api_key
+    yield "Your first API key, shown only once. Use it to call `cortex serve` or to sign in to its dashboard:"
+    yield result.api_key
 
 
-def head(found: LedgerHead | VoteLogHead, screen: Screen) -> Iterator[str]:
+def head(result: LedgerHead | VoteLogHead, screen: Screen) -> Iterator[str]:
     """Print only the signed checkpoint, so that it can be saved to a file. The rest goes to standard error."""
-    yield from found.note.splitlines()
-    notes, trust = list(_list_attestations(found.witnesses, found.timestamp)), [f"log {found.vkey}"]
-    if isinstance(found, VoteLogHead):
-        trust.append(f"genesis {found.genesis}")
-        if found.restored:
-            notes.insert(0, f"the log goes on, by {one_line(found.by or 'the admin key')}")
-    advice = f"Keep this elsewhere to detect rewriting. The {_name_lines(trust)} for a verifier's trust file:"
+    yield from result.note.splitlines()
+    notes, trust = list(_list_attestations(result.witnesses, result.timestamp)), [f"log {result.vkey}"]
+    if isinstance(result, VoteLogHead):
+        trust.append(f"genesis {result.genesis}")
+        if result.restored:
+            notes.insert(0, f"the log was resumed after a restore, by {one_line(result.by or 'the admin key')}")
+    advice = (
+        f"Store this checkpoint elsewhere to detect a rewritten history. The {_pluralize_line(trust)} for a verifier's "
+        "trust file:"
+    )
     terminal.note([*notes, advice, *trust])
 
 
-def _name_lines(trust: list[str]) -> str:
+def _pluralize_line(trust: list[str]) -> str:
     return "line" if len(trust) == 1 else "lines"
 
 
-def proof(found: ProofOfFact | ProofOfVote, screen: Screen) -> Iterator[str]:
-    """Where the proof was written, else the proof as a text that can be sent."""
-    if found.path is not None:
-        yield f"the proof is in {one_line(found.path)}: hand it over with the log's key, another way"
+def proof(result: ProofOfFact | ProofOfVote, screen: Screen) -> Iterator[str]:
+    """Render the path of the proof file, or the proof itself if no file was written."""
+    if result.path is not None:
+        yield f"wrote the proof to {one_line(result.path)}; send the log's public key through a separate channel"
         return
-    yield from found.proof.splitlines()
+    yield from result.proof.splitlines()
     yield ""
-    yield f"entry  {one_line(found.leaf)}"
-    if isinstance(found, ProofOfFact):
-        command, content = "ledger", "with the fact's text and salt" if found.disclosure else "without the fact's text"
+    yield f"entry  {one_line(result.leaf)}"
+    if isinstance(result, ProofOfFact):
+        command, content = "ledger", "with the fact's text and salt" if result.disclosure else "without the fact's text"
     else:
-        command, content = "vote-ledger", "with the reason and its salt" if found.disclosure else "without a reason"
-    yield f"       {content}; `--output FILE` or `--json` gives what `cortex {command} verify-external` reads"
+        command, content = "vote-ledger", "with the reason and its salt" if result.disclosure else "without a reason"
+    yield f"       {content}; use `--output FILE` or `--json` to get the input for `cortex {command} verify-external`"
 
 
-def exported(found: ExportedLedger | ExportedVotes, screen: Screen) -> Iterator[str]:
-    """What was written, and what a verifier needs besides."""
-    trust = [found.trust] if isinstance(found, ExportedLedger) else found.trust
+def exported(result: ExportedLedger | ExportedVotes, screen: Screen) -> Iterator[str]:
+    trust = [result.trust] if isinstance(result, ExportedLedger) else result.trust
     yield from details(
         [
-            ("exported", f"{found.path} ({found.format})"),
-            ("holds", f"{count_entries(found.entries)}, {counted(found.checkpoints, 'checkpoint')}"),
-            ("sha256", found.digest),
+            ("exported", f"{result.path} ({result.format})"),
+            ("holds", f"{count_entries(result.entries)}, {counted(result.checkpoints, 'checkpoint')}"),
+            ("sha256", result.digest),
             *(("trust", line) for line in trust),
-            ("verifier", found.verifier),
+            ("verifier", result.verifier),
         ]
     )
-    yield f"Hand the trust {_name_lines(trust)} over another way than the export."
+    yield f"Send the trust {_pluralize_line(trust)} through a different channel than the export."
 
 
-def history(found: LedgerHistory, screen: Screen) -> Iterator[str]:
-    """One line an entry."""
-    for entry in found.entries:
+def history(result: LedgerHistory, screen: Screen) -> Iterator[str]:
+    for entry in result.entries:
         ago = age(entry.at, screen.now)
-        # A retraction with a digest settles a conflict; the fact stays believed.
+        # A retraction with a digest only resolves a sync conflict. The fact stays current.
         kind = "settle" if entry.kind == "retract" and entry.digest else entry.kind
         author = entry.actor if entry.api_key is None else f"{entry.actor}, {entry.api_key.describe()}"
         yield f"{entry.idx:>8}  {kind:<7}  {entry.at}  {one_line(author)} ({ago})  {entry.hash[:16]}…"
 
 
 def external(report: ExternalReport, screen: Screen) -> Iterator[str]:
-    """What the offline verifier checked and found."""
+    """Render the offline verifier's checks and findings."""
     for checked in report.checked:
         yield one_line(checked)
     for finding in report.findings:
         yield one_line("FAIL {code} id={id} {what}".format(**finding))
-    ends = {"valid": "✓ valid, as far as the lines above go", "tampered": "✗ NOT valid"}
+    ends = {"valid": "✓ valid, for the checks listed above", "tampered": "✗ NOT valid"}
     yield ends.get(report.status, "not checked") + (f": {one_line(report.reason)}" if report.reason else "")
 
 
 def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[str]:
-    """What was checked, what it was held against, each finding, and the verdict; never more than was checked."""
+    """Render the checks of the votes log, the findings and the verdict, which never claims more than was checked."""
     if report.origin is not None:
         yield from _describe_log(one_line(report.origin), report, report.checkpoint_key)
         signed = f"{report.signatures:,} checked" if "signatures" in report.passes else "not checked"
         yield f"     signatures of agents and admins: {signed}"
-        yield f"     weights and verdicts: {'computed anew' if 'policy' in report.passes else 'not computed anew'}"
+        yield f"     weights and verdicts: {'recomputed' if 'policy' in report.passes else 'not recomputed'}"
         if report.reused:
             reused = count_entries(report.reused)
-            yield f"     both as verified before for {reused} with unchanged hashes; --full repeats it"
+            yield f"     both skipped for {reused} verified earlier and unchanged since; pass --full to check again"
         if "text" in report.passes:
-            held = f"{report.reasons:,} of {report.reasons_given:,} held"
-            yield f"     texts: {report.texts:,} of facts; reasons: {held}"
+            reasons = f"{report.reasons:,} of {report.reasons_given:,} available"
+            yield f"     fact texts: {report.texts:,}; reasons: {reasons}"
         if report.texts_absent:
             absent = counted(report.texts_absent, "text")
             yield f"     not compared: {absent} voted on at another node, not synced yet or lost with that node"
-    yield f"     remembered outside the file: {report.memory}"
+    yield f"     checkpoint saved outside the database: {report.memory}"
     if report.pass_ms:
         yield "     time: " + ", ".join(f"{name} {ms:,.0f} ms" for name, ms in report.pass_ms.items())
     yield from _list_findings(report)
@@ -171,69 +172,69 @@ def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[s
 
 
 def _list_attestations(witnesses: Iterable[WitnessResult], stamp: StampedNote | None) -> Iterator[str]:
-    """A line for each witness, and one for the timestamp."""
-    for each in witnesses:
-        told = "" if each.told is None else f" ({one_line(each.told)})"
-        yield f"{_OUTCOMES[each.outcome]} {one_line(each.witness)}{told}"
+    """Yield a line for each witness, and one for the timestamp."""
+    for result in witnesses:
+        detail = "" if result.told is None else f" ({one_line(result.told)})"
+        yield f"{_OUTCOMES[result.outcome]} {one_line(result.witness)}{detail}"
     if stamp is not None and stamp.at is not None:
         yield f"✓ timestamp of {stamp.at} by {one_line(stamp.by or '')}"
     elif stamp is not None:
-        yield f"– timestamp of {stamp.bytes:,} bytes kept; {one_line(stamp.told or '')}"
+        yield f"– timestamp of {stamp.bytes:,} bytes stored; {one_line(stamp.told or '')}"
 
 
-def render_vote_exports(found: VoteExports, screen: Screen) -> Iterator[str]:
-    """One line an export."""
-    for each in found.exports:
-        digest = "not finished" if each.digest is None else f"{each.digest[:16]}…"
+def render_vote_exports(result: VoteExports, screen: Screen) -> Iterator[str]:
+    for export in result.exports:
+        digest = "not finished" if export.digest is None else f"{export.digest[:16]}…"
         yield (
-            f"{each.id:>4}  {each.at}  {one_line(each.actor)}  {count_entries(each.entries)}  {each.format}"
-            f"  {digest}  {one_line(each.path)}"
+            f"{export.id:>4}  {export.at}  {one_line(export.actor)}  {count_entries(export.entries)}  {export.format}"
+            f"  {digest}  {one_line(export.path)}"
         )
-    if not found.exports:
-        yield "the votes log was not exported from this file"
-    if found.more:
-        yield f"{found.more:,} more: raise --limit"
+    if not result.exports:
+        yield "the votes log has never been exported from this database"
+    if result.more:
+        yield f"{result.more:,} more: raise --limit"
 
 
-def render_vote_history(found: VoteHistory, screen: Screen) -> Iterator[str]:
-    """One line an entry, and its reason below."""
-    for entry in found.entries:
-        yield f"{entry.entry:>8}  {_said(entry)}  {entry.at} ({age(entry.at, screen.now)})  {entry.hash[:16]}…"
+def render_vote_history(result: VoteHistory, screen: Screen) -> Iterator[str]:
+    for entry in result.entries:
+        yield f"{entry.entry:>8}  {_describe_entry(entry)}  {entry.at} ({age(entry.at, screen.now)})  {entry.hash[:16]}…"
         if entry.reason is not None:
             yield f"          {one_line(entry.reason)}"
-    if not found.entries:
-        yield "nobody voted on it"
-    if found.next is not None:
-        yield f"more: --cursor {found.next}"
+    if not result.entries:
+        yield "no votes"
+    if result.next is not None:
+        yield f"more: --cursor {result.next}"
 
 
-def _said(entry: VoteLogEntry) -> str:
+def _describe_entry(entry: VoteLogEntry) -> str:
     if entry.kind == "vote":
-        held = "  the server signed" if entry.custody == "server" else ""
-        who = f"{one_line(entry.agent or '')}{_on(entry)}"
+        custody = "  signed by the server" if entry.custody == "server" else ""
+        voter = f"{one_line(entry.agent or '')}{_format_revision(entry)}"
         if not entry.vote:
-            return f"withdrew: {who}{held}"
-        return f"{entry.vote:+d} by {who}  weight {entry.weight or 0:.3f}{held}"
-    return f"{last_resolution.resolution_text(entry.truth)} by the admin key{_on(entry)}"
+            return f"withdrawn by {voter}{custody}"
+        return f"{entry.vote:+d} by {voter}  weight {entry.weight or 0:.3f}{custody}"
+    return f"{last_resolution.resolution_text(entry.truth)} by the admin key{_format_revision(entry)}"
 
 
-def _on(entry: VoteLogEntry) -> str:
+def _format_revision(entry: VoteLogEntry) -> str:
     return "" if entry.revision is None else f"  on r{entry.revision}"
 
 
-def resubmitted(found: Resubmitted, screen: Screen) -> Iterator[str]:
-    """What was taken, and what was not and why."""
-    yield f"handed in again: {counted(found.taken, 'vote')}; there already: {found.present:,}"
-    if found.without_reason:
-        yield f"without the text of the reason, which no receipt holds: {counted(found.without_reason, 'vote')}"
-    yield from _left("outdated", found.outdated)
-    yield from _left("refused", found.refused)
-    if found.more:
-        yield f"and {found.more:,} more that were not counted"
-    if not found.receipts:
-        yield "no agent has receipts here: give their files with --receipts"
+def resubmitted(result: Resubmitted, screen: Screen) -> Iterator[str]:
+    yield f"resubmitted: {counted(result.taken, 'vote')}; already in the log: {result.present:,}"
+    if result.without_reason:
+        yield (
+            "resubmitted without a reason, because receipts do not contain it: "
+            f"{counted(result.without_reason, 'vote')}"
+        )
+    yield from _format_skipped_ballots("outdated", result.outdated)
+    yield from _format_skipped_ballots("refused", result.refused)
+    if result.more:
+        yield f"and {result.more:,} more that were not counted"
+    if not result.receipts:
+        yield "no vote receipts found on this machine: pass their files with --receipts"
 
 
-def _left(why: str, ballots: list[LeftBallot]) -> Iterator[str]:
-    for each in ballots:
-        yield f"{why}  {one_line(each.vote_id)}  by {one_line(each.agent)}: {one_line(each.told)}"
+def _format_skipped_ballots(label: str, ballots: list[LeftBallot]) -> Iterator[str]:
+    for ballot in ballots:
+        yield f"{label}  {one_line(ballot.vote_id)}  by {one_line(ballot.agent)}: {one_line(ballot.told)}"

@@ -1,4 +1,4 @@
-"""Results of the commands for private facts."""
+"""Text output of the commands for private facts."""
 
 from collections.abc import Iterator
 
@@ -11,6 +11,5 @@ _SHOWN_CHARS = 70
 
 
 def format_shared(result: SharedFacts, _screen: Screen) -> Iterator[str]:
-    """A line for each fact, with its old and its new id."""
     for fact in result.facts:
         yield f"shared  {short(fact.private_id)} as {short(fact.id)}  {one_line(abridge(fact.content, _SHOWN_CHARS))}"

@@ -1,4 +1,4 @@
-"""Results for people: a renderer for each type of response that has one, a plain listing for every other."""
+"""Selection of the text renderer for a response."""
 
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -9,8 +9,8 @@ from cortex.cli.output import facts, plain
 from cortex.cli.terminal import Screen, block
 from cortex.ops.catalog import find_output
 
-# A renderer answers lines that are printable already: everything that people or models wrote went through `terminal`.
-# These go by the name of the response's class, which is unique, so that a command imports no other operation.
+# Renderers return lines that are safe to print: they escape all text from users and models with `terminal`.
+# These are keyed by class name, which is unique, so that a command does not import other operations.
 _FACT_RENDERERS: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
     "StoredFact": facts.stored,
     "StoredFacts": facts.stored_batch,
@@ -29,7 +29,6 @@ _FACT_RENDERERS: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
 
 
 def lines(result: Struct, screen: Screen) -> list[str]:
-    """A result as lines for people."""
     if (output := find_output(result)) is not None:
         return [line for text in output.text(result) for line in block(text, "")]
     return list(_find_renderer(type(result))(result, screen))
@@ -39,7 +38,7 @@ def _find_renderer(response: type[Struct]) -> Callable[[Any, Screen], Iterable[s
     if response.__name__ in _FACT_RENDERERS:
         return _FACT_RENDERERS[response.__name__]
     if response.__name__ == "Status":
-        from cortex.cli.output import reports  # an everyday command too, but the others do not need it
+        from cortex.cli.output import reports  # `status` is common too, but other commands do not need this module
 
         return reports.status
     from cortex.cli.output.report_renderers import RENDERERS  # imports nearly every operation

@@ -1,4 +1,4 @@
-"""The renderer for each type of response that is not about facts themselves."""
+"""The renderers of all responses other than facts, by response type."""
 
 from collections.abc import Callable, Iterable
 from typing import Any

@@ -1,4 +1,4 @@
-"""Reports of what was checked or imported as lines for people."""
+"""Text output of `status`, `doctor`, `health` and the document commands."""
 
 import shlex
 from collections.abc import Iterator
@@ -21,99 +21,113 @@ _PRIVATE = ("private_path", "private_facts")
 _LEADING = ("clients", "facts", "last_activity_at", "review_waiting")
 
 
-def status(found: Status, screen: Screen) -> Iterator[str]:
-    """Clients, facts and last activity; then the figures of the file, the votes log and each log's verification."""
-    yield from plain.details(_list_leading(found, screen))
+def status(result: Status, screen: Screen) -> Iterator[str]:
+    """Render clients, facts and activity first, then database statistics, the votes log and the last verifications."""
+    yield from plain.details(_list_summary_rows(result, screen))
     yield ""
-    apart = ["votes_log", "verified", "hub", "suggestion", "workspaces", "backup", "resident_pid", *_PRIVATE, *_LEADING]
-    yield from plain.part(found, apart)
-    if found.private_path is not None:
+    excluded = [
+        "votes_log",
+        "verified",
+        "hub",
+        "suggestion",
+        "workspaces",
+        "backup",
+        "resident_pid",
+        *_PRIVATE,
+        *_LEADING,
+    ]
+    yield from plain.part(result, excluded)
+    if result.private_path is not None:
         yield ""
-        yield from plain.details([("private", f"{counted(found.private_facts or 0, 'fact')} in {found.private_path}")])
+        yield from plain.details(
+            [("private", f"{counted(result.private_facts or 0, 'fact')} in {result.private_path}")]
+        )
     yield ""
-    yield from plain.details([*_votes_log(found.votes_log), *_verified(found.verified, screen)])
-    if found.backup is not None:
+    yield from plain.details(
+        [*_list_votes_log_rows(result.votes_log), *_list_verification_rows(result.verified, screen)]
+    )
+    if result.backup is not None:
         yield ""
-        yield from plain.details([("last backup", found.backup.describe())])
-    if found.resident_pid is not None:
+        yield from plain.details([("last backup", result.backup.describe())])
+    if result.resident_pid is not None:
         yield ""
-        yield from plain.details([("resident process", f"{found.resident_pid}; `cortex stop` ends it")])
-    if found.workspaces:
+        yield from plain.details([("resident process", f"{result.resident_pid}; stop it with `cortex stop`")])
+    if result.workspaces:
         yield ""
         yield from plain.details(
             (
-                f"workspace {one.name}",
-                f"{one.root}, index {one.index_bytes / 1e6:.1f} MB, work file {one.work_bytes / 1e6:.1f} MB",
+                f"workspace {workspace.name}",
+                f"{workspace.root}, index {workspace.index_bytes / 1e6:.1f} MB, database {workspace.work_bytes / 1e6:.1f} MB",
             )
-            for one in found.workspaces
+            for workspace in result.workspaces
         )
-    if found.hub is not None:
+    if result.hub is not None:
         yield ""
-        yield from hub.render_status(found.hub, screen)
-    if found.suggestion is not None:
+        yield from hub.render_status(result.hub, screen)
+    if result.suggestion is not None:
         yield ""
-        yield one_line(found.suggestion)
+        yield one_line(result.suggestion)
 
 
-def _list_leading(found: Status, screen: Screen) -> Iterator[tuple[str, str]]:
-    yield from activity.list_client_rows(found.clients, screen)
-    private = f", and {found.private_facts:,} private" if found.private_facts else ""
-    yield "facts", f"{found.facts:,}{private}"
-    last = found.last_activity_at
+def _list_summary_rows(result: Status, screen: Screen) -> Iterator[tuple[str, str]]:
+    yield from activity.list_client_rows(result.clients, screen)
+    private = f", and {result.private_facts:,} private" if result.private_facts else ""
+    yield "facts", f"{result.facts:,}{private}"
+    last = result.last_activity_at
     yield "last activity", "none yet" if last is None else f"{age(last, screen.now)} ago"
-    if found.review_waiting >= limits.REVIEW_MENTION_ITEMS:
-        yield "review", f"{found.review_waiting:,} items wait: run `cortex review`"
+    if result.review_waiting >= limits.REVIEW_MENTION_ITEMS:
+        yield "review", f"{result.review_waiting:,} items pending: run `cortex review`"
 
 
-def _votes_log(log: VotesFigures | None) -> Iterator[tuple[str, str]]:
+def _list_votes_log_rows(log: VotesFigures | None) -> Iterator[tuple[str, str]]:
     if log is None:
-        yield "votes log", "none yet: the first vote begins it"
+        yield "votes log", "none yet: the first vote creates it"
         return
     yield "votes log", log.origin
-    sums = f"{counted(log.entries, 'entry', 'entries')}, {counted(log.votes, 'vote')}"
-    yield "holds", f"{sums}, {counted(log.agents, 'agent')}, the last of {log.last_entry_at}"
-    yield "takes votes", "yes" if log.takes_votes else f"no: {log.closed}"
+    totals = f"{counted(log.entries, 'entry', 'entries')}, {counted(log.votes, 'vote')}"
+    yield "holds", f"{totals}, {counted(log.agents, 'agent')}; last entry at {log.last_entry_at}"
+    yield "accepts votes", "yes" if log.takes_votes else f"no: {log.closed}"
 
 
-def _verified(runs: list[LastRun], screen: Screen) -> Iterator[tuple[str, str]]:
+def _list_verification_rows(runs: list[LastRun], screen: Screen) -> Iterator[tuple[str, str]]:
     last = {run.log: run for run in runs}
     for log, name, command in (("transactions", "ledger", "ledger"), ("votes", "votes log", "vote-ledger")):
-        run, again = last.pop(log, None), f"`cortex {command} verify`"
-        yield f"{name} verified", f"never: {again}" if run is None else _run(run, screen, again)
+        run, verify_command = last.pop(log, None), f"`cortex {command} verify`"
+        yield (
+            f"{name} verified",
+            f"never: run {verify_command}" if run is None else _describe_run(run, screen, verify_command),
+        )
     for run in last.values():
-        yield "runs written down", f"damaged: one is of {run.log[: limits.FINDING_SAID_CHARS]!r}, which is no log"
+        yield "verification records", f"damaged: unknown log {run.log[: limits.FINDING_SAID_CHARS]!r}"
 
 
-def _run(run: LastRun, screen: Screen, again: str) -> str:
+def _describe_run(run: LastRun, screen: Screen, verify_command: str) -> str:
     if run.damaged is not None:
-        return f"unknown, since what is written down of it is damaged ({run.damaged}): {again}"
-    came = "valid" if run.ok else f"NOT valid: {', '.join(run.codes)}"
+        return f"unknown, because the record is damaged ({run.damaged}): run {verify_command}"
+    outcome = "valid" if run.ok else f"NOT valid: {', '.join(run.codes)}"
     if run.unchecked:
-        came = "nothing wrong in what was read" if run.ok else came
-        came += f", but not everything could be read: {'; '.join(run.unchecked)}"
-    part = ", only what was new" if run.incremental else ""
-    return f"{run.at} ({age(run.at, screen.now)}){part}, {came}"
+        outcome = "no problems found" if run.ok else outcome
+        outcome += f", but not everything could be read: {'; '.join(run.unchecked)}"
+    part = ", new entries only" if run.incremental else ""
+    return f"{run.at} ({age(run.at, screen.now)}){part}, {outcome}"
 
 
-def diagnosis(found: "Diagnosis", screen: Screen) -> Iterator[str]:
-    """Each check on a line, and below what is not in order what to do about it."""
-    for check in found.checks:
+def diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
+    for check in result.checks:
         yield f"{'ok   ' if check.ok else 'WRONG'}  {one_line(check.name)}: {one_line(check.found)}"
         if check.hint:
             yield f"         {one_line(check.hint)}"
-    wrong = sum(not check.ok for check in found.checks)
-    yield f"{wrong} of {len(found.checks)} checks found something wrong" if wrong else "everything is in order"
+    failed = sum(not check.ok for check in result.checks)
+    yield f"{failed} of {len(result.checks)} checks failed" if failed else "all checks passed"
 
 
-def health(found: "Health", screen: Screen) -> Iterator[str]:
-    """Each check on a line, after how it is."""
-    yield from (f"{check.status:8}  {one_line(check.name)}: {one_line(check.found)}" for check in found.checks)
+def health(result: "Health", screen: Screen) -> Iterator[str]:
+    yield from (f"{check.status:8}  {one_line(check.name)}: {one_line(check.found)}" for check in result.checks)
 
 
-def documents(found: "ImportedDocuments", screen: Screen) -> Iterator[str]:
-    """Documents, each with how many facts it has, or had."""
-    yield f"{one_line(found.project)}: {counted(len(found.documents), 'document')}"
-    for each in found.documents:
-        yield f"  {one_line(each.name)}  {counted(each.facts, 'fact')}{' ended' if found.ended else ''}"
-    if found.next is not None:
-        yield f"more: --cursor {shlex.quote(one_line(found.next))}"
+def documents(result: "ImportedDocuments", screen: Screen) -> Iterator[str]:
+    yield f"{one_line(result.project)}: {counted(len(result.documents), 'document')}"
+    for document in result.documents:
+        yield f"  {one_line(document.name)}  {counted(document.facts, 'fact')}{' ended' if result.ended else ''}"
+    if result.next is not None:
+        yield f"more: --cursor {shlex.quote(one_line(result.next))}"

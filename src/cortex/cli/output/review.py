@@ -1,4 +1,4 @@
-"""Items of the review queue as lines: each with its facts and its evidence."""
+"""Text output of review items, each with its facts and its evidence."""
 
 from collections.abc import Iterator
 from itertools import zip_longest
@@ -13,14 +13,14 @@ from cortex.ops.review.model import ReviewFact, ReviewItem, ReviewOutcome, Revie
 # Limits of the short form, in which a page has several items.
 FACT_LINES_MAX = 5
 DIFF_LINES_MAX = 12
-# From this width on, an older and a newer fact are side by side.
+# At this width or more, an older and a newer fact are shown side by side.
 COLUMNS_WIDTH_MIN = 76
 _PIPE_WIDTH = 1 << 20
 _GAP = " │ "
 
 
 def format_item(item: ReviewItem, screen: Screen, width: int, *, in_full: bool = False) -> list[str]:
-    """The facts and the evidence of an item, within `width` columns."""
+    """Format the facts and the evidence of an item within `width` columns."""
     roles = {one.role for one in item.facts}
     if roles in ({"older", "newer"}, {"before", "now"}) and (screen.width or 0) >= COLUMNS_WIDTH_MIN:
         half = (width - len(_GAP)) // 2
@@ -34,11 +34,11 @@ def format_item(item: ReviewItem, screen: Screen, width: int, *, in_full: bool =
         lines += terminal.wrap(terminal.one_line(remark), width)
     diff = [line for anchor in item.facts[0].fact.anchors if anchor.diff for line in terminal.block(anchor.diff, "| ")]
     fitted = ["".join(text for text, _ in terminal.cut([(line, False)], width)) for line in diff]
-    return lines + (diff if in_full else _shorten(fitted, DIFF_LINES_MAX))
+    return lines + (diff if in_full else _truncate_lines(fitted, DIFF_LINES_MAX))
 
 
 def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -> list[str]:
-    """The text, then its id, author and age."""
+    """Format a fact's text, followed by its id, author and age."""
     fact = shown.fact
     label = "" if shown.role == "fact" else f"{shown.role}: "
     text = terminal.wrap(label + terminal.one_line(fact.content), width)
@@ -46,7 +46,7 @@ def _format_fact(shown: ReviewFact, screen: Screen, width: int, in_full: bool) -
     key = [] if fact.key is None else [f"key {fact.key}"]
     details = [short(fact.id), fact.project, *key, fact.actor, age(fact.valid_from, screen.now)]
     about = terminal.one_line(", ".join([*details, *(name for name, is_set in flags.items() if is_set)]))
-    lines = text if in_full else _shorten(text, FACT_LINES_MAX)
+    lines = text if in_full else _truncate_lines(text, FACT_LINES_MAX)
     if terminal.cells(joined := f"{lines[-1]}  ({about})") <= width:
         return [*lines[:-1], joined]
     return lines + terminal.wrap(f"({about})", width)
@@ -62,8 +62,8 @@ def _list_remarks(item: ReviewItem) -> Iterator[str]:
         yield f"{item.proposal.agent} proposes: {label}"
 
 
-def _shorten(lines: list[str], most: int) -> list[str]:
-    return lines if len(lines) <= most else [*lines[: most - 1], f"… {len(lines) - most + 1} more lines (Space)"]
+def _truncate_lines(lines: list[str], limit: int) -> list[str]:
+    return lines if len(lines) <= limit else [*lines[: limit - 1], f"… {len(lines) - limit + 1} more lines (Space)"]
 
 
 def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
@@ -77,16 +77,18 @@ def format_queue(queue: ReviewQueue, screen: Screen) -> Iterator[str]:
             f"    {line}" for line in format_item(item, screen, (screen.width or _PIPE_WIDTH) - 4, in_full=True)
         )
     if not queue.waiting:
-        yield "Nothing waits for review."
+        yield "Nothing to review."
     else:
-        yield f"Listed {len(queue.items)} of {counted(queue.waiting, 'item')}. To decide: `cortex review`"
+        yield (
+            f"Listed {len(queue.items)} of {counted(queue.waiting, 'item')}. To decide, run `cortex review ITEM "
+            "--decide ACTION`, or `cortex review` at a terminal."
+        )
     if queue.older is not None:
         yield f"For older facts add --before={terminal.one_line(queue.older)}"
     yield from map(terminal.one_line, queue.notes)
 
 
 def format_outcome(result: ReviewOutcome, _screen: Screen) -> Iterator[str]:
-    """A line for each item, then the notes."""
     for outcome in result.outcomes:
         yield terminal.one_line(f"{outcome.item} failed: {outcome.summary}" if outcome.error else outcome.summary)
     yield from map(terminal.one_line, result.notes)

@@ -14,19 +14,22 @@ from cortex.base.system.invocation import Invocation, RunLocally, StreamName
 from cortex.cli.thin_client import identify_path
 
 HEARTBEAT_SECONDS = 1.0
-# A client that waits longer for its input runs the command itself, so that it does not keep this process alive.
+# If a client takes longer to reply, it runs the command itself, so that it cannot keep this process alive.
 REPLY_SECONDS = 60
-# Each command with an open database needs about 3 MB, and the interpreter runs only one at a time anyway.
+# The limit on concurrent commands with an open database. Each needs about 3 MB, and the GIL runs only one at a time.
 TURNS_MAX = 3
-# Those that have the turns may be waiting for a lock or for the code worker.
+# How long to wait for a turn. The running commands may be blocked on a lock or on the code worker.
 TURN_SECONDS = 2
 _DEFAULT_COLUMNS = 80
 _turns = threading.Semaphore(TURNS_MAX)
-_GONE = object()
+_DISCONNECTED = object()
 
 
 class ForwardedInvocation(Invocation):
-    """Output is collected and sent with the exit code, so that a command that is run again prints nothing twice."""
+    """A forwarded command's environment.
+
+    Output is buffered and sent with the exit code, so that a command that is rerun locally prints nothing twice.
+    """
 
     is_forwarded = True
 
@@ -58,24 +61,20 @@ class ForwardedInvocation(Invocation):
 
     @property
     def environ(self) -> MutableMapping[str, str]:
-        """The client's environment variables."""
         return self._environ
 
     @property
     def parent_pid(self) -> int:
-        """The id of the client's parent."""
         return self._parent_pid
 
     def find_folder(self) -> Path:
-        """The client's working directory."""
         return self._folder
 
     def get_stream(self, name: StreamName) -> TextIO:
-        """A stand-in for one of the client's standard streams."""
         return cast("TextIO", self._streams[name])
 
     def measure_width(self) -> int:
-        """The width of the client's terminal, as `shutil.get_terminal_size` would give it there."""
+        """Return the width that `shutil.get_terminal_size` would report in the client."""
         with suppress(KeyError, ValueError):
             if (columns := int(self._environ["COLUMNS"])) > 0:
                 return columns
@@ -85,23 +84,23 @@ class ForwardedInvocation(Invocation):
         """Let the client open the files, and check that it sees the same ones as this process."""
         names = [str(path) for path in (self._folder, *paths)]
         try:
-            # Never opened here: closing a database would release the locks of every other command on it.
+            # Use stat instead of opening the files. Closing a database would release every other command's locks on it.
             identities = [identify_path(name) for name in names]
             os.scandir(self._folder).close()
         except OSError:
             raise RunLocally from None
         is_writable = all(os.access(path, os.W_OK) and os.access(path.parent, os.W_OK) for path in paths)
-        if not is_writable or self._ask("accept", names) != identities:
+        if not is_writable or self._ask_client("accept", names) != identities:
             raise RunLocally
         self.is_accepted = True
 
     def wait_for_turn(self) -> None:
-        """Wait for a turn, which lasts until the command ends. After TURN_SECONDS, go on without."""
+        """Wait for a turn, which lasts until the command ends. After TURN_SECONDS, continue without one."""
         self._has_turn = self._has_turn or _turns.acquire(timeout=TURN_SECONDS)
 
     @contextmanager
     def on_interrupt(self, stop: Callable[[], object]) -> Iterator[None]:
-        """Call `stop` if the client leaves, or has left."""
+        """Call `stop` when the client disconnects, or immediately if it already has."""
         with self._stopping:
             self._stops.append(stop)
             if self.is_over:
@@ -113,7 +112,7 @@ class ForwardedInvocation(Invocation):
                 self._stops.remove(stop)
 
     def watch_client(self) -> None:
-        """Pass on the client's replies until it leaves, and interrupt the command if that is still running."""
+        """Relay the client's replies until it disconnects, then interrupt the command if it is still running."""
         with suppress(EOFError, OSError):
             while True:
                 if self._connection.poll(HEARTBEAT_SECONDS):
@@ -122,14 +121,14 @@ class ForwardedInvocation(Invocation):
                     if self.is_over:
                         break
                     self._send("alive")
-        self._replies.put(_GONE)
+        self._replies.put(_DISCONNECTED)
         with self._stopping:
             self.is_over = True
             for stop in self._stops:
                 stop()
 
     def finish(self, code: int | None) -> None:
-        """Send the output and the exit code; for None, hand the command back."""
+        """Send the output and the exit code. If `code` is None, tell the client to run the command itself."""
         if self._has_turn:
             _turns.release()
         outcome = ("declined", self.is_accepted) if code is None else ("done", code, self._output)
@@ -140,13 +139,12 @@ class ForwardedInvocation(Invocation):
         self._streams.clear()
 
     def write(self, name: str, data: bytes) -> None:
-        """Add to the output."""
         if data:
             self._output.append((name, data))
 
     def read_input(self, bytes_max: int) -> bytes:
-        """Let the client read its standard input."""
-        data = self._ask("input", bytes_max, self.input_seconds)
+        """Ask the client to read its standard input, and return the data."""
+        data = self._ask_client("input", bytes_max, self.input_seconds)
         if not isinstance(data, bytes):
             raise TimeoutError(f"standard input did not end within {self.input_seconds:g} s")
         return data
@@ -155,7 +153,7 @@ class ForwardedInvocation(Invocation):
         notes, self._output = b"".join(data for _, data in self._output), []  # results come after all progress
         self._send("progress", notes, done, total, label)
 
-    def _ask(self, *message: Any) -> object:
+    def _ask_client(self, *message: Any) -> object:
         self._awaits_reply = True
         self._send(*message)
         try:
@@ -163,17 +161,17 @@ class ForwardedInvocation(Invocation):
         except queue.Empty:
             raise RunLocally from None
         self._awaits_reply = False
-        if reply is _GONE:
+        if reply is _DISCONNECTED:
             raise RunLocally
         return reply
 
     def _send(self, *message: Any) -> None:
-        with self._sending, suppress(OSError):  # the client has left, which `watch_client` notices
+        with self._sending, suppress(OSError):  # the client has disconnected, which `watch_client` handles
             self._connection.send_bytes(marshal.dumps(message))
 
 
 class _ClientStream:
-    """As much of a standard stream as commands use: its `buffer`, its encoding, and whether it is a terminal."""
+    """A minimal stand-in for a client's standard stream, with only `buffer`, `encoding` and `isatty`."""
 
     closed = False
 

@@ -1,4 +1,4 @@
-"""The resident process: runs forwarded commands and hooks, and embeds texts for other processes."""
+"""The server of the resident process, which runs forwarded commands and hooks and embeds texts for other processes."""
 
 import contextvars
 import gc
@@ -27,16 +27,17 @@ from cortex.errors import CortexError
 from cortex.retrieval.embed import choose, model_files
 
 IDLE_SECONDS = 600
-# Further clients run their commands themselves.
+# Beyond this many connections, clients run their commands themselves.
 COMMANDS_MAX = 32
-# After this long without a command, this process makes room for a client that it cannot serve.
+# After this long without a command, this process exits when an incompatible client connects, so that it can be
+# replaced.
 REPLACEABLE_AFTER_SECONDS = 60
-# Freed memory goes back to the system once no request has come for this long.
+# Freed memory is returned to the system after this long without a request.
 TRIM_AFTER_SECONDS = 0.5
 # Allocations between two collections; the default is 700. Most of a command's objects are freed without one.
 GC_THRESHOLD = 50_000
 
-# What commands, hooks and searches import besides their operations.
+# Modules that commands, hooks and searches import in addition to their operations.
 _PRELOADED = (
     "cortex.cli.main",
     "cortex.cli.run",
@@ -52,8 +53,9 @@ logger = logging.getLogger("cortex.resident")
 
 
 def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoReturn:
-    """Serve the home that the first argument names. Two more name the folder and the model to load."""
-    for name in machine.USER_VARIABLES:  # they are the starter's, and a client that lacks them must not get them
+    """Serve the home folder in `sys.argv[1]`. Two optional arguments specify the folder and name of a model to load."""
+    # these came from the process that started this one, and must not leak to other clients
+    for name in machine.USER_VARIABLES:
         os.environ.pop(name, None)
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     _allow_open_files()
@@ -65,7 +67,7 @@ def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoRet
             threading.Thread(target=server.warm_up, args=(sys.argv[2:],), daemon=True).start()
             server.serve(listener)
     server.close()
-    os._exit(0)  # threads still wait at their connections
+    os._exit(0)  # a normal exit would wait for threads that are blocked on their connections
 
 
 def _allow_open_files() -> None:
@@ -79,7 +81,7 @@ def _allow_open_files() -> None:
 
 
 class ResidentServer(DaemonServer):
-    """Keeps code and the model loaded, and nothing else: each command opens and closes its own database."""
+    """A server that keeps only code and the model loaded. Each command opens and closes its own database."""
 
     def __init__(self, files: DaemonFiles, installed: InstalledFiles, idle_seconds: float) -> None:
         super().__init__(files, idle_seconds=idle_seconds)
@@ -104,18 +106,18 @@ class ResidentServer(DaemonServer):
             process_memory.trim()
             gc.freeze()
             gc.set_threshold(GC_THRESHOLD)
-            with suppress(FileNotFoundError):  # it was started by hand
-                os.truncate(self.files.starting_lock, 0)  # only starts that fail are limited
+            with suppress(FileNotFoundError):  # the process was started manually
+                os.truncate(self.files.starting_lock, 0)  # the limit on start attempts counts only failures
             with self.files.listening_lock.open("r+b") as file:
                 file.write(b"%d" % os.getpid())
-        except Exception:  # as during an upgrade; the clients run their commands themselves
+        except Exception:  # for example during an upgrade; clients then run their commands themselves
             logger.exception("cannot start")
             self.stopping.set()
         finally:
             self._warm.set()
 
     def close(self) -> None:
-        """Let the stores that are under way finish. The clients of other commands run them again."""
+        """Wait for running stores to finish. Other commands are simply rerun by their clients."""
         super().close()
         deadline = time.monotonic() + resident.STOP_SECONDS - 2 * CLOSE_SECONDS
         for thread, forwarded in self._storing.copy().items():
@@ -123,24 +125,24 @@ class ResidentServer(DaemonServer):
                 thread.join(max(0, deadline - time.monotonic()))
 
     def rest(self, idle_seconds: float) -> None:
-        """Give back the memory that the last requests used."""
+        """Return the memory of recent requests to the system."""
         if self._needs_trim and idle_seconds > TRIM_AFTER_SECONDS:
             self._needs_trim = False
             process_memory.trim()
 
     def follow_order(self, connection: Connection, order: bytes) -> bool:
-        """Run a command, or answer a question about the model."""
+        """Run a command, or handle a request for the model."""
         kind, *details = marshal.loads(order)  # noqa: S302 - from a process of this user  # nosec B302
         self._needs_trim = True
         if kind in ("run", "open") and self._installed.have_changed():
             self.stopping.set()
-            return False  # the client takes a closed connection for a refusal
+            return False  # the client treats a closed connection as a refusal
         if kind == "run":
             return self._serve_command(connection, *details)
-        *question, niceness = details
+        *arguments, niceness = details
         if sys.platform == "linux" and niceness > self._niceness:
             os.setpriority(os.PRIO_PROCESS, 0, niceness)  # on Linux this lowers only the connection's thread
-        connection.send_bytes(marshal.dumps(self._models.answer(kind, *question)))
+        connection.send_bytes(marshal.dumps(self._models.answer(kind, *arguments)))
         return True
 
     def _serve_command(
@@ -178,8 +180,8 @@ class ResidentServer(DaemonServer):
 
 
 def _import_commands() -> None:
-    """Import now what the first clients would otherwise wait for, and import in several threads at once."""
-    from cortex.cli import command_tree  # after the model
+    """Import the commands up front, so that the first clients neither wait for them nor import them concurrently."""
+    from cortex.cli import command_tree  # imported after the model is loaded
 
     for group, names in thin_client.FORWARDED.items():
         for name in names.split():

@@ -1,1 +1,1 @@
-"""The review at a terminal: reading keys, what they do, and drawing the page."""
+"""The interactive review, which reads keys, applies decisions and draws pages."""

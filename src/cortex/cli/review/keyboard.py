@@ -1,4 +1,4 @@
-"""Single keys from the terminal, and editing a text there."""
+"""Reading single keys and editing text at the terminal."""
 
 import os
 import select
@@ -34,11 +34,11 @@ def _read_sequence(terminal: int) -> str:
 
 @contextmanager
 def switch_line_mode(*, by_line: bool) -> Iterator[None]:
-    """Have the terminal pass on each key without an echo, or whole lines. Unlike `click.getchar`, this loses no key."""
+    """Switch the terminal to line input, or to single keys without echo. Unlike `click.getchar`, this loses no keys."""
     if sys.platform == "win32" or not sys.stdin.isatty():
         yield
         return
-    import termios  # Windows has none
+    import termios  # not available on Windows
 
     terminal = sys.stdin.fileno()
     before, mode = termios.tcgetattr(terminal), termios.tcgetattr(terminal)
@@ -54,7 +54,7 @@ def switch_line_mode(*, by_line: bool) -> Iterator[None]:
 
 
 def edit_text(text: str) -> str | None:
-    """The text as the user changed it, on one line or in their editor. None if they gave up."""
+    """Let the user edit the text inline or in their editor. Return None if they cancel."""
     with switch_line_mode(by_line=True):
         if sys.platform == "win32" or not text.isprintable() or not _prefill_line(text):
             return (click.edit(text) or "").strip() or None
@@ -66,7 +66,7 @@ def edit_text(text: str) -> str | None:
 
 
 def _prefill_line(text: str) -> bool:
-    """Let the next `input` begin with a text. False without GNU readline: libedit ignores the hook."""
+    """Prefill the next `input` call with the text. Return False without GNU readline, since libedit ignores the hook."""
     try:
         import readline  # importing it changes `input` for the whole process
     except ImportError:

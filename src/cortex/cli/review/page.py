@@ -1,4 +1,4 @@
-"""Drawing a page of the review on the screen."""
+"""The layout of a review page."""
 
 from cortex.cli import terminal
 from cortex.cli.output.review import format_item
@@ -12,21 +12,21 @@ _MARGIN = 4
 _WIDTH_MIN = 20
 
 HELP = (
-    "A letter decides the marked item. Its capital decides the whole page.",
+    "A letter decides the selected item. A capital letter decides the whole page.",
     "",
-    "1-9, 0, arrows  mark another item",
+    "1-9, 0, arrows  select another item",
     "Enter           accept the agent's proposal",
-    "Space           show the marked item in full",
+    "Space           show the selected item in full",
     "s, S            skip the item or the page until the next review",
     "u               undo the last decision",
-    "q               quit; your decisions are saved already",
+    "q               quit; your decisions are already saved",
     "",
-    "Keeping, confirming, editing or pinning a fact is also your vote for it.",
+    "Keeping, confirming, editing or pinning a fact also counts as your vote for it.",
 )
 
 
 def count_fitting(items: list[ReviewItem], screen: Screen, height: int) -> int:
-    """How many of the items fit on the screen. A bulk key must not reach an item that the user cannot see."""
+    """Count the items that fit on the screen. A whole-page key must never affect an item that the user cannot see."""
     used = _FRAME_LINES
     for count, item in enumerate(items):
         used += len(format_item(item, screen, _measure_width(screen)))
@@ -36,13 +36,13 @@ def count_fitting(items: list[ReviewItem], screen: Screen, height: int) -> int:
 
 
 def draw_page(session: ReviewSession, screen: Screen) -> list[str]:
-    """The heading, the items, the last messages and the keys."""
+    """Return the lines of a page: the heading, the items, the latest messages and the keys."""
     width, queue = _measure_width(screen), session.queue
     if not session.page:
         return _wrap([*session.messages, "", "You have reached the end. u undo · q quit"], width)
     current = session.page[session.current]
     group = next(group for group in queue.groups if group.kind == current.kind)
-    heading = f"{group.title}: {group.count}  ({queue.waiting}{'+' if queue.older else ''} in all)"
+    heading = f"{group.title}: {group.count}  ({queue.waiting}{'+' if queue.older else ''} in total)"
     lines = [screen.line([(heading, True)]), ""]
     for position, item in enumerate(session.page):
         is_current = position == session.current
@@ -51,12 +51,12 @@ def draw_page(session: ReviewSession, screen: Screen) -> list[str]:
         margins = [f"{'>' if is_current else ' '}{DIGITS[position]}  ", *[" " * _MARGIN] * (len(body) - 1)]
         lines += [screen.line([(margin + line, is_current)]) for margin, line in zip(margins, body, strict=True)]
     keys = [f"{action.key} {action.label}" for action in current.actions] + ["Enter accept"] * bool(current.proposal)
-    footer = [" · ".join(keys), "Shift: whole page · 1-0 mark · s skip · u undo · q quit · ? help"]
+    footer = [" · ".join(keys), "Shift: whole page · 1-0 select · s skip · u undo · q quit · ? help"]
     return [*lines, "", *_wrap([*session.messages, *queue.notes, *footer], width + _MARGIN)]
 
 
 def draw_item(item: ReviewItem, screen: Screen) -> list[str]:
-    """One item with all of its text."""
+    """Return the lines of one item with its full text."""
     return format_item(item, screen, _measure_width(screen), in_full=True)
 
 

@@ -1,4 +1,4 @@
-"""One sitting: the page of items, the current one, and what each key does."""
+"""The state of an interactive review, and the effect of each key."""
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -28,9 +28,10 @@ SKIPPED = "Skipped."
 
 @dataclass
 class ReviewSession:
-    """`call` runs a request, `edit` asks for a new text, and `fit` says how many items fit on the screen.
+    """An interactive review.
 
-    `results` has a summary for each item of the page that needs no further key. An empty page is the end.
+    `call` runs a request, `edit` prompts for a new text, and `fit` counts the items that fit on the screen. `results`
+    holds a summary for each decided or skipped item on the page. An empty page means that the review is finished.
     """
 
     call: Callable[[Request[Any]], Any]
@@ -48,7 +49,7 @@ class ReviewSession:
     _undoable: list[dict[str, str]] = field(default_factory=list)
 
     def load_page(self) -> None:
-        """Show the next items of one kind. Older facts come up once the newer ones are done."""
+        """Load the next items of one kind. Continue with older facts once the newer ones are done."""
         request = structs.replace(self.request, limit=min(REVIEW_ITEMS_MAX, len(self._passed) + REVIEW_PAGE_ITEMS))
         while True:
             self.queue = self.call(request)
@@ -60,23 +61,23 @@ class ReviewSession:
                 request = structs.replace(request, before=self.queue.older, offset=0)
             else:
                 break
-        same = [item for item in items if item.kind == items[0].kind][:REVIEW_PAGE_ITEMS]
-        self.page, self.current, self.results = same[: self.fit(same)], 0, {}
+        same_kind = [item for item in items if item.kind == items[0].kind][:REVIEW_PAGE_ITEMS]
+        self.page, self.current, self.results = same_kind[: self.fit(same_kind)], 0, {}
 
     def press(self, key: str) -> None:
-        """Carry out one key. A capital letter applies to all open items of the page."""
+        """Handle one key. A capital letter applies to all undecided items on the page."""
         self.messages = []
         if key == "u":
             self._undo()
         elif self.page and key in (UP, DOWN, *DIGITS):
             self._select(key)
         elif self.page:
-            self._act(key, self.page[self.current])
+            self._handle_action_key(key, self.page[self.current])
 
-    def _act(self, key: str, item: ReviewItem) -> None:
-        targets = self._list_open() if key.isupper() else [self.current]
+    def _handle_action_key(self, key: str, item: ReviewItem) -> None:
+        targets = self._list_undecided() if key.isupper() else [self.current]
         if key in ("s", "S"):
-            self._finish(dict.fromkeys(targets, SKIPPED))
+            self._finish_items(dict.fromkeys(targets, SKIPPED))
         elif key == ENTER and item.proposal is not None:
             self._decide([self.current], item.proposal.action)
         elif action := next((one for one in item.actions if one.key == key.lower()), None):
@@ -87,7 +88,7 @@ class ReviewSession:
         else:
             self.messages = ["That key does nothing here. Press ? for help."]
 
-    def _list_open(self) -> list[int]:
+    def _list_undecided(self) -> list[int]:
         return [position for position in range(len(self.page)) if position not in self.results]
 
     def _select(self, key: str) -> None:
@@ -97,11 +98,11 @@ class ReviewSession:
         elif DIGITS.index(key) in selectable:
             self.current = DIGITS.index(key)
         else:
-            self.messages = [f"There is no open item {key} on this page."]
+            self.messages = [f"There is no undecided item {key} on this page."]
 
     def _decide(self, targets: list[int], action: ActionName, text: str | None = None) -> None:
         positions = {self.page[position].id: position for position in targets}
-        result = self._try(DecideReview(items=[*positions], action=action, text=text))
+        result = self._send_request(DecideReview(items=[*positions], action=action, text=text))
         if result is None:
             return
         if undoable := {outcome.undo: outcome.item for outcome in result.outcomes if outcome.undo}:
@@ -111,15 +112,15 @@ class ReviewSession:
         label = next(one.label for one in self.page[targets[0]].actions if one.name == action)
         if done:
             self.messages.insert(0, done[0].summary if len(done) == 1 else f"{counted(len(done), 'item')}: {label}.")
-        # After a refused text the item stays, so that it can be edited again.
+        # An item whose new text was rejected stays open, so that the user can edit it again.
         closed = [outcome for outcome in result.outcomes if outcome.error is None or text is None]
-        self._finish({positions[outcome.item]: outcome.summary for outcome in closed})
+        self._finish_items({positions[outcome.item]: outcome.summary for outcome in closed})
 
     def _undo(self) -> None:
         if not self._undoable:
-            self.messages = ["Nothing to undo in this sitting. `cortex review --undo` takes back earlier decisions."]
+            self.messages = ["Nothing to undo in this review. Run `cortex review --undo` to undo earlier decisions."]
             return
-        result = self._try(UndoReview(decisions=[*self._undoable[-1]]))
+        result = self._send_request(UndoReview(decisions=[*self._undoable[-1]]))
         if result is None:
             return
         items = self._undoable.pop()
@@ -130,8 +131,8 @@ class ReviewSession:
         self.load_page()
         self.current = next((position for position, item in enumerate(self.page) if item.id in items.values()), 0)
 
-    def _try(self, request: DecideReview | UndoReview) -> ReviewOutcome | None:
-        """The outcome, with its failures and notes among the messages. None if the whole request failed."""
+    def _send_request(self, request: DecideReview | UndoReview) -> ReviewOutcome | None:
+        """Run the request and add its failures and notes to the messages. Return None if the whole request failed."""
         try:
             result: ReviewOutcome = self.call(request)
         except CortexError as error:
@@ -143,10 +144,10 @@ class ReviewSession:
         self.failures += [] if result.ok else failed or result.notes
         return result
 
-    def _finish(self, results: dict[int, str]) -> None:
+    def _finish_items(self, results: dict[int, str]) -> None:
         self.results |= results
         self._passed.update(self.page[position].id for position in results)
-        if waiting := self._list_open():
+        if waiting := self._list_undecided():
             self.current = next((position for position in waiting if position >= self.current), waiting[0])
         else:
             self.load_page()

@@ -1,4 +1,4 @@
-"""The loop of a review at a terminal."""
+"""The main loop of an interactive review."""
 
 import os
 import shutil
@@ -13,14 +13,14 @@ from cortex.ops.operation import Request
 from cortex.ops.review.model import ListReview, ReviewItem
 from cortex.settings import Settings
 
-_OTHER_SCREEN, _USUAL_SCREEN, _CLEAR = b"\x1b[?1049h", b"\x1b[?1049l", b"\x1b[H\x1b[2J"
+_ALTERNATE_SCREEN, _NORMAL_SCREEN, _CLEAR = b"\x1b[?1049h", b"\x1b[?1049l", b"\x1b[H\x1b[2J"
 
 
 def review_at_terminal(settings: Settings, request: ListReview) -> int:
-    """Ask for a key for each item until the user quits. Returns the exit code."""
+    """Read keys until the user quits, and return the exit code."""
 
-    def call(one: Request[Any]) -> Any:
-        return call_operation(settings, one)
+    def call(review_request: Request[Any]) -> Any:
+        return call_operation(settings, review_request)
 
     def fit(items: list[ReviewItem]) -> int:
         return page.count_fitting(items, terminal.screen(), shutil.get_terminal_size().lines)
@@ -28,16 +28,16 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
     session = ReviewSession(call, request, keyboard.edit_text, fit)
     session.load_page()
     if not session.page:
-        terminal.say(["Nothing waits for review.", *map(terminal.one_line, session.queue.notes)])
+        terminal.say(["Nothing to review.", *map(terminal.one_line, session.queue.notes)])
         return exit_codes.DONE
     if not session.queue.may_decide:
-        session.messages = ["You may only propose: a person with the admin's rights has to confirm."]
-    _emit_control(_OTHER_SCREEN)
+        session.messages = ["You can only propose decisions. A user with admin rights must confirm them."]
+    _emit_control(_ALTERNATE_SCREEN)
     try:
         with keyboard.switch_line_mode(by_line=False):
             _read_keys(session)
     finally:
-        _emit_control(_USUAL_SCREEN)
+        _emit_control(_NORMAL_SCREEN)
         verb = "Decided" if session.queue.may_decide else "Proposed an action for"
         terminal.say([f"{verb} {counted(session.decided, 'item')}."])
         terminal.note(map(terminal.one_line, dict.fromkeys(session.failures)))
@@ -54,12 +54,12 @@ def _read_keys(session: ReviewSession) -> None:
             _show([*page.HELP, "", "Press any key."])
             keyboard.read_key()
         elif key == " " and session.page:
-            _show_long(page.draw_item(session.page[session.current], terminal.screen()))
+            _show_paged(page.draw_item(session.page[session.current], terminal.screen()))
         else:
             session.press(key)
 
 
-def _show_long(lines: list[str]) -> None:
+def _show_paged(lines: list[str]) -> None:
     step = max(1, shutil.get_terminal_size().lines - 3)
     for start in range(0, len(lines), step):
         _show([*lines[start : start + step], "", "Space: more · other keys: back"])
@@ -73,6 +73,6 @@ def _show(lines: list[str]) -> None:
 
 
 def _emit_control(sequence: bytes) -> None:
-    """On a terminal that knows no control sequences, one page follows the other."""
+    """Write a control sequence if the terminal supports them. Otherwise pages are printed one after another."""
     if os.environ.get("TERM") != "dumb" and (os.name != "nt" or "WT_SESSION" in os.environ):
         terminal.emit(sequence)
