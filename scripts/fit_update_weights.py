@@ -38,7 +38,7 @@ WORDS = "words"
 
 
 class LinkWeights(NamedTuple):
-    """The least likeness and score of a link, and a weight for each of `signals.LINK_SIGNALS`."""
+    """The minimum similarity and score of a link, and a weight for each of `signals.LINK_SIGNALS`."""
 
     floor: float
     score_min: float
@@ -90,7 +90,7 @@ def shuffle_project(project: list[list[Example]], order: int) -> list[Example]:
 
 
 def list_pairs(projects: list[list[list[Example]]], vectors: dict[str, Any] | None, floor: float) -> Iterator[Pair]:
-    """Pair each text with its most similar earlier texts. Skip rewordings of a fact, which are neither right nor wrong."""
+    """Pair each text with its most similar earlier texts. Skip rewordings, which are neither right nor wrong."""
     wordings = {one.text: Wording(one.text) for project in projects for texts in project for one in texts}
 
     def compare(new: str, old: str) -> float:
@@ -132,10 +132,10 @@ def fit_links(projects: list[list[list[Example]]], name: str, vectors: dict[str,
         scores[held_out] = rows[held_out] @ fit(rows[~held_out], labels[~held_out], penalties)
     texts = [one for project in projects for subject in project for one in subject]
     linked = [pair for pair, score in zip(pairs, scores, strict=True) if score >= SCORES_MIN[name]]
-    true_links = len({(pair.order, pair.new) for pair in linked if pair.is_right}) / ORDERS
+    correct = len({(pair.order, pair.new) for pair in linked if pair.is_right}) / ORDERS
     false = sum(not pair.is_right for pair in linked) / ORDERS / len(texts)
     print(
-        f"{name}: {true_links:.0f} of {sum(one.is_update for one in texts)} updates, {100 * false:.0f} false links in 100"
+        f"{name}: {correct:.0f} of {sum(one.is_update for one in texts)} updates, {100 * false:.0f} false links in 100"
     )
     weights = tuple(fit(rows, labels, penalties).round(1).tolist())
     return f'    "{name}": LinkWeights(\n        {FLOORS[name]}, {SCORES_MIN[name]}, {weights}\n    ),\n'

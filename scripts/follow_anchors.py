@@ -165,10 +165,10 @@ def follow_anchors(database: Path, commits: list[str], options: argparse.Namespa
                     if facts.setdefault(claim, {}).setdefault(origin, True) and not holds:
                         facts[claim][origin] = False
                         print(f"{commit[:8]} {claim}: {anchor.describe()}; oracle: {now and ':'.join(now.place)}")
-    for claim, outcomes in sorted(facts.items()):
+    for claim, results in sorted(facts.items()):
         total = checks[claim, True] + checks[claim, False]
         print(
-            f"{claim}: {sum(outcomes.values())} of {len(outcomes)} facts always, {checks[claim, True]} of {total} checks"
+            f"{claim}: {sum(results.values())} of {len(results)} facts always, {checks[claim, True]} of {total} checks"
         )
     print(f"{len(seconds)} rounds; CPU seconds: median {statistics.median(seconds):.2f}, max {max(seconds):.2f}")
 

@@ -11,7 +11,7 @@ from cortex import settings
 
 
 def store_facts(numbers: range) -> None:
-    """Store facts with a vector and two entities each. Run this in a child, because later children inherit peak memory."""
+    """Store facts with a vector and two entities each. Run it in a child, since children inherit peak memory."""
     import asyncio
 
     from cortex.app import open_app

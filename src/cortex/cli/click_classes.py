@@ -145,10 +145,10 @@ class CommandLine(click.Command):
                 formatter.write("".join(f"  {example}\n" for example in examples))  # unwrapped, so they can be pasted
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        self.format_places(formatter)
+        self.write_arguments(formatter)
         write_options(self, ctx, formatter)
 
-    def format_places(self, formatter: click.HelpFormatter) -> None:
+    def write_arguments(self, formatter: click.HelpFormatter) -> None:
         """Write the help section on positional arguments. Subclasses override this."""
 
 

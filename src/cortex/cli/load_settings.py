@@ -10,7 +10,7 @@ from cortex.errors import Forbidden, Invalid
 
 
 def load(
-    given: Globals,
+    global_options: Globals,
     options: Mapping[str, tuple[str, object]] = MappingProxyType({}),
     *,
     file: bool = False,
@@ -20,15 +20,15 @@ def load(
     `options` maps setting names to the command's own option and its value. With `file`, the command needs a local
     database, so raise Invalid if the settings specify a server.
     """
-    if "url" in given.flags and "db" in given.flags:
+    if "url" in global_options.flags and "db" in global_options.flags:
         raise Invalid("cannot combine --db with --url", "pass only one of them")
-    flags = {**given.flags, **{name: value for name, (_, value) in options.items()}}
+    flags = {**global_options.flags, **{name: value for name, (_, value) in options.items()}}
     origins = {name: f"flag {option}" for name, (option, _) in options.items()}
     try:
         loaded = settings.resolve(flags=flags, written=origins)
     except Forbidden as error:  # The repository's config names a project that needs the user's consent.
         question = f"{terminal.one_line(error.message)}.\nLet this repository read and write that project?"
-        if given.json or not (terminal.is_interactive() and terminal.confirm(question)):
+        if global_options.json or not (terminal.is_interactive() and terminal.confirm(question)):
             raise
         loaded = settings.resolve(flags=flags, written=origins, consents=True)
     if file:

@@ -184,7 +184,7 @@ async def _prepare_api_keys(app: App, note: Callable[[str], None]) -> None:
 
 
 async def _is_member(app: App) -> bool:
-    """Check whether the database or its roster file records a cluster. If only one does, the member refuses to start."""
+    """Check whether the database or the roster file names a cluster. If only one does, the member will not start."""
     cluster = await app.context.database.read(lambda tx: value(tx, "SELECT cluster FROM member"))
     return cluster is not None or app.context.settings.roster_path.exists()
 

@@ -42,7 +42,7 @@ class OperationCommand(CommandLine):
         super().__init__(
             name=self.usage.words[-1],
             help=operation.about,
-            params=[*self._arguments(), *self._options()],
+            params=[*self._build_arguments(), *self._build_options()],
             callback=self._run,
             remote=True,
         )
@@ -64,7 +64,7 @@ class OperationCommand(CommandLine):
         """Return the name and description of each positional argument."""
         return [(place.shown, self._describe_argument(place)) for place in self.usage.positionals]
 
-    def format_places(self, formatter: click.HelpFormatter) -> None:
+    def write_arguments(self, formatter: click.HelpFormatter) -> None:
         if records := self.describe_arguments():
             with formatter.section("Arguments"):
                 formatter.write_dl(records)
@@ -82,7 +82,8 @@ class OperationCommand(CommandLine):
             raise
         if duplicate := next((name for name in options if name in data), None):
             raise Invalid(
-                f"{duplicate} was passed twice", f"pass it either as an argument or with {self.option_of(duplicate)}"
+                f"{duplicate} was passed twice",
+                f"pass it either as an argument or with {self.option_of(duplicate)}",
             )
         data |= {name: self._read_option(name, value, inputs) for name, value in options.items()}
         if inputs.taken and encoding:
@@ -133,13 +134,13 @@ class OperationCommand(CommandLine):
             raise Invalid("the project was passed twice", "pass it either as an argument or with --project")
         data["project"] = global_options.project
 
-    def _arguments(self) -> list[click.Parameter]:
+    def _build_arguments(self) -> list[click.Parameter]:
         if not self.usage.positionals:
             return []
         # A single click argument collects all values. Their count then determines which optional ones were omitted.
         return [click.Argument([_VALUES], nargs=-1, required=False, metavar=self.usage.places, type=click.UNPROCESSED)]
 
-    def _options(self) -> list[click.Parameter]:
+    def _build_options(self) -> list[click.Parameter]:
         positional = {place.field for place in self.usage.positionals} | {"project"}
         options: list[click.Parameter] = []
         for field in self.fields.values():

@@ -159,7 +159,7 @@ class _Exchange:
 
 
 class _PendingInput(io.RawIOBase):
-    """Standard input, buffered by a thread so that the command can read it again if it falls back to running locally."""
+    """Standard input, buffered by a thread so that the command can read it again if it has to run locally."""
 
     def __init__(self, bytes_max: int) -> None:
         self._data = bytearray()

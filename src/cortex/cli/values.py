@@ -31,9 +31,9 @@ _INTEGER = re.compile(r"[+-]?[0-9]{1,30}", re.ASCII)
 class _InvalidValue(Exception):
     """A value that does not match its field's type. `read` adds the field's name to the message."""
 
-    def __init__(self, found: str, hint: str) -> None:
-        super().__init__(found)
-        self.found = found
+    def __init__(self, message: str, hint: str) -> None:
+        super().__init__(message)
+        self.message = message
         self.hint = hint
 
 
@@ -97,7 +97,7 @@ class Inputs:
 def fields_of(request: type[msgspec.Struct]) -> tuple[Field, ...]:
     described = inspect.type_info(request)
     assert isinstance(described, inspect.StructType)
-    return tuple(_make_field(found) for found in described.fields)
+    return tuple(_make_field(info) for info in described.fields)
 
 
 def read(request_field: Field, texts: list[str], inputs: Inputs, *, stdin: bool, label: str) -> object:
@@ -110,7 +110,7 @@ def read(request_field: Field, texts: list[str], inputs: Inputs, *, stdin: bool,
             return [read_item(text) for text in texts]
         return _make_reader(request_field.kind, inputs, stdin=stdin)(texts[-1])
     except _InvalidValue as error:
-        raise Invalid(f"{label}: {error.found}", error.hint) from None
+        raise Invalid(f"{label}: {error.message}", error.hint) from None
 
 
 def metavar(request_field: Field) -> str:

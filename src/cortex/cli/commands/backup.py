@@ -41,9 +41,9 @@ class BackupCommand(OperationCommand):
         self.help = _ABOUT
         self.fields["target"] = replace(self.fields["target"], required=False, about=_ABOUT_TARGET)
 
-    def _options(self) -> list[click.Parameter]:
+    def _build_options(self) -> list[click.Parameter]:
         return [
-            *super()._options(),
+            *super()._build_options(),
             click.Option(["--all"], is_flag=True, help="Include keys and settings, and encrypt with a passphrase."),
             click.Option(
                 ["--keep"], metavar="N", help="Afterwards keep only this machine's newest N numbered backups."
@@ -56,21 +56,21 @@ class BackupCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
-        given = globals_of(ctx)
+        global_options = globals_of(ctx)
         passphrase_file = cast("BinaryIO | None", ctx.params.pop("passphrase_file"))
         with_keys, keep, only_list = (ctx.params.pop(name) for name in ("all", "keep", "list"))
-        loaded = load(given, {"backup_keep": ("--keep", keep)})
+        loaded = load(global_options, {"backup_keep": ("--keep", keep)})
         settings = loaded.settings
         target = cast("str | None", self.read(ctx).get("target", settings.backup_target))
         if not target:
             raise Invalid("TARGET is missing", f"pass a target, or set backup.target; see `{ctx.command_path} --help`")
         if only_list:
-            return _print_listing(settings, target, as_json=given.json)
+            return _print_listing(settings, target, as_json=global_options.json)
         if keep is not None and not names_folder(target):
             raise Invalid("--keep needs a folder or prefix", "end the target with /")
         if not is_url(target) and not names_folder(target):
             if not with_keys:
-                return print_result(self._copy_database(settings, target, passphrase_file), as_json=given.json)
+                return print_result(self._copy_database(settings, target, passphrase_file), as_json=global_options.json)
             refuse_existing(Path(target))
         require_file(loaded)
         from cortex.backup import back_up_all  # loads libsodium, which help and a plain backup do not need
@@ -78,11 +78,13 @@ class BackupCommand(OperationCommand):
         passphrase = read_passphrase(settings, passphrase_file, confirm=True)
         with show_progress() as progress:
             result = back_up_all(settings, target, passphrase, progress)
-        return print_result(result, as_json=given.json)
+        return print_result(result, as_json=global_options.json)
 
     def _copy_database(self, settings: Settings, target: str, passphrase_file: BinaryIO | None) -> Struct:
         if passphrase_file is not None:
-            raise Invalid("a backup to a named file is encrypted only with --all", "add --all")
+            raise Invalid(
+                "--passphrase-file requires --all when the target is a file", "pass --all to encrypt the backup"
+            )
         result: Struct = call_operation(settings, decode(self.operation, {"target": target}))
         if settings.backup_passphrase is not None:
             terminal.note(["warning: this backup is not encrypted; pass --all to encrypt it"])

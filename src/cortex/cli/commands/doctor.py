@@ -39,8 +39,8 @@ class DoctorCommand(OperationCommand):
         self.params.append(click.Option(["--repair-clock"], is_flag=True, help=about))
 
     def _run(self, **options: object) -> int:
-        given = globals_of(click.get_current_context())
-        settings = load(given).settings
+        global_options = globals_of(click.get_current_context())
+        settings = load(global_options).settings
         repairs = [_repair_clock(settings)] if options.get("repair_clock") else []
         checks = [
             *repairs,
@@ -50,7 +50,7 @@ class DoctorCommand(OperationCommand):
             *_check_renamed_project(settings),
         ]
         checks += _check_merge_driver()
-        return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=given.json)
+        return print_result(Diagnosis(ok=all(check.ok for check in checks), checks=checks), as_json=global_options.json)
 
 
 def _repair_clock(settings: Settings) -> Check:

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 class ExportCommand(OperationCommand):
     """The export operation, plus encryption and storage, which happen on this machine even with --url."""
 
-    def _options(self) -> list[click.Parameter]:
+    def _build_options(self) -> list[click.Parameter]:
         about = "Encrypt with the backup passphrase. An --output of s3://BUCKET/PREFIX/ is always encrypted."
-        return [*super()._options(), click.Option(["--encrypt"], is_flag=True, help=about), passphrase_option()]
+        return [*super()._build_options(), click.Option(["--encrypt"], is_flag=True, help=about), passphrase_option()]
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()

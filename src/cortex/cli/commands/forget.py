@@ -41,14 +41,14 @@ _RETRACT = _Removal(retract_many, "Retract {}? The history is preserved.", "noth
 class RemoveCommand(OperationCommand):
     """The `retract` or `forget` command. Without a terminal, facts selected by id need no confirmation."""
 
-    def _arguments(self) -> list[click.Parameter]:
-        (ids,) = super()._arguments()
+    def _build_arguments(self) -> list[click.Parameter]:
+        (ids,) = super()._build_arguments()
         ids.metavar = "[ID...]"
         return [ids]
 
-    def _options(self) -> list[click.Parameter]:
+    def _build_options(self) -> list[click.Parameter]:
         return [
-            *super()._options(),
+            *super()._build_options(),
             click.Option(["--tag", "tags"], multiple=True, help="Select facts with this tag. May be repeated."),
             click.Option(["--source"], help="Select facts with exactly this source."),
             click.Option(["--type", "types"], multiple=True, help="Select facts of this type. May be repeated."),
@@ -64,23 +64,32 @@ class RemoveCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         ctx = click.get_current_context()
-        given, yes = globals_of(ctx), ctx.params.pop("yes")
+        global_options, yes = globals_of(ctx), ctx.params.pop("yes")
         # Empty strings are passed on, so that `--agent "$UNSET"` is rejected instead of ignored.
         selector = {name: value for name in _SELECTORS if (value := ctx.params.pop(name)) not in (None, (), False)}
         ids = [unmark_dash_values(word) for word in ctx.params[str(self.params[0].name)]]
-        if not ids and given.project is not None and not selector:
+        if not ids and global_options.project is not None and not selector:
             if yes:  # `forget $ID --project P --yes` with an empty variable must not empty the project
                 raise Invalid("no facts selected", "pass ids, a filter such as --tag, or --all for the whole project")
             selector["whole_project"] = True
         if len(ids) <= 1 and not selector:
-            return super()._run(**options) if yes or not _can_prompt(given) else self._remove_one(self.read(ctx), given)
+            return (
+                super()._run(**options)
+                if yes or not _can_prompt(global_options)
+                else self._remove_one(self.read(ctx), global_options)
+            )
         if ctx.params.get("if_revision") is not None:
             raise Invalid("--if-revision applies to a single fact", "omit it, or pass exactly one id")
-        data = {**selector, "ids": ids, "project": given.project, "yes": yes or bool(ids and not _can_prompt(given))}
-        return _remove_many(_choose_removal(self.operation).many, data, given)
+        data = {
+            **selector,
+            "ids": ids,
+            "project": global_options.project,
+            "yes": yes or bool(ids and not _can_prompt(global_options)),
+        }
+        return _remove_many(_choose_removal(self.operation).many, data, global_options)
 
-    def _remove_one(self, data: dict[str, object], given: Globals) -> int:
-        settings = load(given).settings
+    def _remove_one(self, data: dict[str, object], global_options: Globals) -> int:
+        settings = load(global_options).settings
         fact = call_operation(settings, ShowFact(id=str(data["id"])))
         text = fact.content[:SHOWN_TEXT_CHARS] + "…" * (len(fact.content) > SHOWN_TEXT_CHARS)
         heading = f"{short(fact.id)}  {terminal.one_line(fact.project)}  {counted(fact.revision, 'revision')}"
@@ -98,15 +107,15 @@ class RemoveManyCommand(OperationCommand):
         return _remove_many(self.operation, self.read(ctx), globals_of(ctx))
 
 
-def _remove_many(operation: Operation, data: dict[str, object], given: Globals) -> int:
+def _remove_many(operation: Operation, data: dict[str, object], global_options: Globals) -> int:
     request = cast("ForgetFacts", decode(operation, data))  # or another request with `yes` and `if_digest`
-    settings = load(given).settings
+    settings = load(global_options).settings
     result = call_operation(settings, request)
-    code = print_result(result, as_json=given.json)
+    code = print_result(result, as_json=global_options.json)
     if request.yes or not result.facts:
         return code
     removal, count = _choose_removal(operation), counted(result.facts, "fact")
-    if not _can_prompt(given):
+    if not _can_prompt(global_options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])
         return exit_codes.REFUSED
@@ -120,9 +129,9 @@ def _choose_removal(operation: Operation) -> _Removal:
     return _RETRACT if operation.name.startswith("fact.retract") else _ERASE
 
 
-def _can_prompt(given: Globals) -> bool:
+def _can_prompt(global_options: Globals) -> bool:
     """Check whether to prompt. Never prompt if a script reads the output, even one started from a terminal."""
-    return terminal.is_interactive() and terminal.is_terminal(sys.stdout) and not given.json
+    return terminal.is_interactive() and terminal.is_terminal(sys.stdout) and not global_options.json
 
 
 def _confirm(removal: _Removal, selection: str) -> bool:

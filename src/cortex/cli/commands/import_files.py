@@ -24,9 +24,9 @@ _OPTIONS = {
 class ImportCommand(OperationCommand):
     """The import operation, plus options to discover and watch files on this machine."""
 
-    def _options(self) -> list[click.Parameter]:
+    def _build_options(self) -> list[click.Parameter]:
         return [
-            *super()._options(),
+            *super()._build_options(),
             *(_make_flag(name, about) for name, about in _OPTIONS.items()),
             passphrase_option(),
         ]

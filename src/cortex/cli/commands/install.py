@@ -101,15 +101,15 @@ def install(
     --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, allows tools or
     follows memory folders. Installing again preserves your earlier choices.
     """
-    given, choices = globals_of(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
-    loaded = load(given)
+    global_options, choices = globals_of(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
+    loaded = load(global_options)
     home = loaded.settings.home
     _check_choices(choices, loaded.settings)
     git_config = git_driver.plan_driver(scope) if git_merge else None
     if git_merge and not client and choices == _NO_CHOICES:
         if not dry_run:
             _copy_cached_program(home)
-        return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), given)
+        return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), global_options)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     overrides = _collect_overrides(loaded)
     # An option that a client does not support is an error if only that client was named. Otherwise it is dropped for
@@ -117,9 +117,11 @@ def install(
     adapt_choices = _apply_no_keep_to_server if len(client) == 1 else _drop_unsupported_choices
     plans = [make_plan(host, scope, home, overrides, adapt_choices(host, choices)) for host in hosts]
     if dry_run:
-        return print_installed([*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], given)
+        return print_installed(
+            [*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], global_options
+        )
     shown: set[PlanItem] = set()
-    if not (yes or given.json) and terminal.is_interactive():
+    if not (yes or global_options.json) and terminal.is_interactive():
         if not (client or confirm_clients(plans, shown)):
             terminal.note(["nothing was written"])
             return 0
@@ -135,7 +137,7 @@ def install(
         structs.replace(result, plan=[item for item in result.plan if item not in shown])
         for result in _apply_plans(plans, scope, home, choices)
     ]
-    return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], given)
+    return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], global_options)
 
 
 def _check_choices(choices: Choices, current: Settings) -> None:
@@ -267,8 +269,8 @@ def uninstall(
     Restores each configuration file. If a file has changed since the install, only Cortex's entries are removed.
     Cortex's background processes are stopped, and your facts are not deleted.
     """
-    given = globals_of(ctx)
-    settings = load(given).settings
+    global_options = globals_of(ctx)
+    settings = load(global_options).settings
     home = settings.home
     hosts, files = dict[str, None](), list[ChangedFile]()
     changes, damaged = ([], []) if git_merge and not client else _plan_uninstall(home, client, scope)
@@ -283,8 +285,8 @@ def uninstall(
     for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_merge or not client else ():
         hosts[GIT] = None
         files.append(ChangedFile(path=str(config), done="to be taken out of" if dry_run else "taken out of"))
-    if given.json or files:
-        print_uninstalled(UninstallResult(clients=list(hosts), files=files), given, dry_run=dry_run)
+    if global_options.json or files:
+        print_uninstalled(UninstallResult(clients=list(hosts), files=files), global_options, dry_run=dry_run)
     elif not damaged:
         hint = "" if not client and scope is None else "; run `cortex uninstall` without options to check everywhere"
         terminal.note([f"nothing to uninstall{hint}"])
@@ -396,7 +398,7 @@ def _check_agent(server_settings: Settings, agent: str) -> None:
     except Unavailable as error:
         terminal.note([f"note: could not check the API key: {terminal.one_line(error.message)}"])
     except Forbidden as error:
-        hint = f"set `agent` in {server_settings.home / settings.CONFIG_FILE} to the agent that the API key was created for"
+        hint = f"set `agent` in {server_settings.home / settings.CONFIG_FILE} to the API key's agent"
         raise Forbidden(error.message, hint) from None
 
 

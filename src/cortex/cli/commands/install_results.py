@@ -16,6 +16,15 @@ GIT = "git"
 _PLAN_COLUMNS_MAX = 110
 _PLAN_COLUMNS_MIN = 40
 
+# Labels for the values of `ChangedFile.done`, which are part of the JSON output.
+_ACTION_LABELS = {
+    "added to": "updated",
+    "as it should be": "unchanged",
+    "taken out of": "removed Cortex from",
+    "to be taken out of": "would remove Cortex from",
+    "to be removed": "would remove",
+}
+
 
 class ChangedFile(Struct, frozen=True, kw_only=True):
     """A configuration file and the action taken on it. In a dry run, `text` is the content to be added."""
@@ -63,8 +72,8 @@ class UninstallResult(Struct, frozen=True, kw_only=True):
     files: list[ChangedFile]
 
 
-def print_installed(results: list[InstallResult], given: Globals) -> int:
-    if given.json:
+def print_installed(results: list[InstallResult], global_options: Globals) -> int:
+    if global_options.json:
         return print_result(InstallResults(**structs.asdict(results[-1]), installed=results), as_json=True)
     if plan := format_plan({result.client: result.plan for result in results if result.client != GIT}):
         terminal.say(["The plan:", *plan, ""])
@@ -92,8 +101,8 @@ def format_plan(plans: Mapping[str, list[PlanItem]]) -> list[str]:
     return lines
 
 
-def print_uninstalled(result: UninstallResult, given: Globals, *, dry_run: bool) -> None:
-    if given.json:
+def print_uninstalled(result: UninstallResult, global_options: Globals, *, dry_run: bool) -> None:
+    if global_options.json:
         print_result(result, as_json=True)
         return
     summary = [] if dry_run else [f"Removed Cortex from {', '.join(map(_name_client, result.clients))}"]
@@ -124,4 +133,4 @@ def _describe_file(file: ChangedFile) -> Iterator[str]:
         yield from terminal.block(file.text, "")
         return
     backup = "" if file.backup is None else f"  (backup: {terminal.one_line(file.backup)})"
-    yield f"{file.done}  {path}{backup}"
+    yield f"{_ACTION_LABELS.get(file.done, file.done)}  {path}{backup}"

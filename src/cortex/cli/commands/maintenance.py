@@ -70,8 +70,8 @@ def restore(
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
 
-    given = globals_of(ctx)
-    settings = load(given, file=True).settings
+    global_options = globals_of(ctx)
+    settings = load(global_options, file=True).settings
     is_encrypted = is_url(source) or names_folder(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
@@ -81,7 +81,7 @@ def restore(
             if restore_forgotten:
                 raise Invalid("--restore-forgotten cannot be combined with --workspace", "pass only one of them")
             return print_result(
-                restore_workspace(settings, source, workspace, passphrase, progress), as_json=given.json
+                restore_workspace(settings, source, workspace, passphrase, progress), as_json=global_options.json
             )
         if passphrase is None:
             restored = maintenance.restore(settings, Path(source), progress, restore_forgotten=restore_forgotten)
@@ -89,7 +89,7 @@ def restore(
             restored = maintenance.restore_all(
                 settings, source, passphrase, progress, restore_forgotten=restore_forgotten
             )
-    if given.json:
+    if global_options.json:
         return print_result(restored, as_json=True)
     terminal.say(_format_restored(restored))
     return restored.exit_code
@@ -175,10 +175,10 @@ def migrate(ctx: click.Context) -> int:
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
 
-    given = globals_of(ctx)
+    global_options = globals_of(ctx)
     with show_progress() as progress:
-        migrated = maintenance.migrate_file(load(given, file=True).settings, progress)
-    if given.json:
+        migrated = maintenance.migrate_file(load(global_options, file=True).settings, progress)
+    if global_options.json:
         return print_result(migrated, as_json=True)
     if migrated.imported is None:
         terminal.say(plain.part(migrated, ["imported", "only_in_backup"]))

@@ -24,11 +24,11 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
 
     With --url, this opens that server's dashboard, which asks for an API key.
     """
-    given = globals_of(ctx)
-    settings = load(given).settings
+    global_options = globals_of(ctx)
+    settings = load(global_options).settings
 
     def print_link(link: str, note: str) -> None:
-        if given.json:
+        if global_options.json:
             terminal.say_json(msgspec.json.encode({"url": link}).decode())
         else:
             terminal.say([link])

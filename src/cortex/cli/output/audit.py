@@ -42,7 +42,7 @@ def _summarize_project(project: AuditedProject) -> str:
         "stale fact": project.stale,
         "possible update": project.updates,
     }
-    labels = [counted(number, name, "pieces of junk" if "junk" in name else None) for name, number in counts.items()]
+    labels = [counted(number, name) for name, number in counts.items()]
     problems = [each for each, number in zip(labels, counts.values(), strict=True) if number]
     return f"{', '.join(problems) or 'no problems'} in {counted(project.facts, 'fact')}"
 

@@ -1,5 +1,6 @@
 """Text output of facts, search hits, briefings and projects."""
 
+import json
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
@@ -226,15 +227,15 @@ def _format_votes(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield from votes.vote_lines(fact.votes, screen)
 
 
-def page(found: "FactPage", screen: Screen) -> Iterator[str]:
-    for fact in found.facts:
+def page(result: "FactPage", screen: Screen) -> Iterator[str]:
+    for fact in result.facts:
         yield from wrap_fact(fact, screen)
-    if not found.facts:
+    if not result.facts:
         yield "no facts"
-    if found.unchecked:
-        yield f"note: the code of {counted(found.unchecked, 'fact')} could not be checked; `cortex list` marks them"
-    if found.next is not None:
-        yield f"more: --cursor {found.next}"
+    if result.unchecked:
+        yield f"note: the code of {counted(result.unchecked, 'fact')} could not be checked; `cortex list` marks them"
+    if result.next is not None:
+        yield f"more: --cursor {result.next}"
 
 
 def history(result: "FactHistory", screen: Screen) -> Iterator[str]:
@@ -299,17 +300,14 @@ def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
 
 
 def _list_details(fact: "FactView") -> list[tuple[str, str]]:
+    meta = strip_links(strip_records(fact.meta))
     validity = fact.valid_from + (f" to {fact.valid_until}" if fact.valid_until else "")
     return [
         ("id", fact.id),
         ("confidence", fact.confidence),
         *((name, str(value)) for name in NAMED_FIELDS if (value := getattr(fact, name)) is not None),
         *((("tags", ", ".join(fact.tags)),) if fact.tags else ()),
-        *(
-            (name, str(value))
-            for name, value in (("meta", strip_links(strip_records(fact.meta))),)
-            if value is not None
-        ),
+        *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
         ("recorded", f"{fact.recorded_at} by {fact.actor}"),
         *((("retracted", fact.retired_at),) if fact.retired_at is not None else ()),

@@ -35,7 +35,8 @@ def imported(report: ImportReport, screen: Screen) -> Iterator[str]:
 
 
 def counts(result: ImportReport | FileImported, *, dry_run: bool) -> str:
-    main_counts = f"{result.stored} {'new' if dry_run else 'stored'}, {result.duplicates} already stored, {result.skipped} skipped"
+    verb = "new" if dry_run else "stored"
+    main_counts = f"{result.stored} {verb}, {result.duplicates} already stored, {result.skipped} skipped"
     extra_counts = {
         "revised": result.revised,
         "without text of their own" if result.passages > 1 else "without text of its own": result.passages,

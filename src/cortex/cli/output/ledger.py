@@ -23,7 +23,7 @@ from cortex.ops.votes.history_and_proofs import ProofOfVote, VoteHistory, VoteLo
 from cortex.ops.votes.log import VoteLogHead
 from cortex.ops.votes.resubmit import LeftBallot, Resubmitted
 
-_OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ stored by", "seen": "✗ refused by", "failed": "– no response from"}
+_OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ stored by", "seen": "✗ refused by", "failed": "– failed:"}
 
 
 def verification(report: Verification, screen: Screen) -> Iterator[str]:
@@ -32,7 +32,7 @@ def verification(report: Verification, screen: Screen) -> Iterator[str]:
     for log in report.logs:
         owner = "earlier" if log.origin.rpartition("/")[0] in own_nodes else "from another node"
         yield from _describe_log(one_line(log.origin) + ("" if log.active else f"  ({owner})"), log, log.signatures)
-        yield f"     checkpoint saved outside the database: {log.memory}"
+        yield f"     compared with an earlier run: {log.memory}"
     yield from _list_findings(report)
     yield _format_verdict(report)
 
@@ -164,7 +164,7 @@ def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[s
         if report.texts_absent:
             absent = counted(report.texts_absent, "text")
             yield f"     not compared: {absent} voted on at another node, not synced yet or lost with that node"
-    yield f"     checkpoint saved outside the database: {report.memory}"
+    yield f"     compared with an earlier run: {report.memory}"
     if report.pass_ms:
         yield "     time: " + ", ".join(f"{name} {ms:,.0f} ms" for name, ms in report.pass_ms.items())
     yield from _list_findings(report)
@@ -197,7 +197,8 @@ def render_vote_exports(result: VoteExports, screen: Screen) -> Iterator[str]:
 
 def render_vote_history(result: VoteHistory, screen: Screen) -> Iterator[str]:
     for entry in result.entries:
-        yield f"{entry.entry:>8}  {_describe_entry(entry)}  {entry.at} ({age(entry.at, screen.now)})  {entry.hash[:16]}…"
+        ago = age(entry.at, screen.now)
+        yield f"{entry.entry:>8}  {_describe_entry(entry)}  {entry.at} ({ago})  {entry.hash[:16]}…"
         if entry.reason is not None:
             yield f"          {one_line(entry.reason)}"
     if not result.entries:

@@ -16,11 +16,13 @@ def plain(result: Struct, screen: Screen) -> Iterator[str]:
     yield from _format_fields(_list_fields(result), "", 0)
 
 
+def render_nonempty_fields(result: Struct, screen: Screen) -> Iterator[str]:
+    yield from _format_fields([(name, value) for name, value in _list_fields(result) if value not in (None, [])], "", 0)
+
+
 def part(result: Struct, excluded: Iterable[str]) -> Iterator[str]:
-    excluded_labels = {name.replace("_", " ") for name in excluded}
-    yield from _format_fields(
-        [(name, value) for name, value in _list_fields(result) if name not in excluded_labels], "", 0
-    )
+    labels = {name.replace("_", " ") for name in excluded}
+    yield from _format_fields([(name, value) for name, value in _list_fields(result) if name not in labels], "", 0)
 
 
 def details(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:

@@ -11,7 +11,7 @@ from cortex.ops.catalog import find_output
 
 # Renderers return lines that are safe to print: they escape all text from users and models with `terminal`.
 # These are keyed by class name, which is unique, so that a command does not import other operations.
-_FACT_RENDERERS: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
+_RENDERERS_BY_NAME: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
     "StoredFact": facts.stored,
     "StoredFacts": facts.stored_batch,
     "WrittenFact": facts.revised,
@@ -25,6 +25,9 @@ _FACT_RENDERERS: dict[str, Callable[[Any, Screen], Iterable[str]]] = {
     "ForgetReceipt": facts.receipt,
     "Projects": facts.projects,
     "ProjectSummary": facts.project,
+    "BackedUp": plain.render_nonempty_fields,
+    "FullBackup": plain.render_nonempty_fields,
+    "ExportReport": plain.render_nonempty_fields,
 }
 
 
@@ -35,8 +38,8 @@ def lines(result: Struct, screen: Screen) -> list[str]:
 
 
 def _find_renderer(response: type[Struct]) -> Callable[[Any, Screen], Iterable[str]]:
-    if response.__name__ in _FACT_RENDERERS:
-        return _FACT_RENDERERS[response.__name__]
+    if response.__name__ in _RENDERERS_BY_NAME:
+        return _RENDERERS_BY_NAME[response.__name__]
     if response.__name__ == "Status":
         from cortex.cli.output import reports  # `status` is common too, but other commands do not need this module
 

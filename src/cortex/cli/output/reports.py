@@ -56,10 +56,10 @@ def status(result: Status, screen: Screen) -> Iterator[str]:
         yield ""
         yield from plain.details(
             (
-                f"workspace {workspace.name}",
-                f"{workspace.root}, index {workspace.index_bytes / 1e6:.1f} MB, database {workspace.work_bytes / 1e6:.1f} MB",
+                f"workspace {each.name}",
+                f"{each.root}, index {each.index_bytes / 1e6:.1f} MB, database {each.work_bytes / 1e6:.1f} MB",
             )
-            for workspace in result.workspaces
+            for each in result.workspaces
         )
     if result.hub is not None:
         yield ""

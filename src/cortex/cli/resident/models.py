@@ -36,7 +36,7 @@ class HeldModels:
         return embedder
 
     def answer(self, method: str, folder: str, version: str, value: Any) -> bytes | bool | None:
-        """Handle a request from a `SharedEmbedder`. On None, the caller loads the model itself and reports any error."""
+        """Handle a `SharedEmbedder` request. On None, the caller loads the model itself and reports any error."""
         if (model := model_files.find_embedder(version)) is None:
             return None
         try:

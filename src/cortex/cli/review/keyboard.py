@@ -66,7 +66,7 @@ def edit_text(text: str) -> str | None:
 
 
 def _prefill_line(text: str) -> bool:
-    """Prefill the next `input` call with the text. Return False without GNU readline, since libedit ignores the hook."""
+    """Prefill the next `input` call. Return False without GNU readline, since libedit ignores the hook."""
     try:
         import readline  # importing it changes `input` for the whole process
     except ImportError:

@@ -7,7 +7,7 @@ WORDS = "words"
 
 
 class LinkWeights(NamedTuple):
-    """The least likeness and score of a link, and a weight for each of `signals.LINK_SIGNALS`."""
+    """The minimum similarity and score of a link, and a weight for each of `signals.LINK_SIGNALS`."""
 
     floor: float
     score_min: float
