@@ -10,10 +10,7 @@ from cortex.errors import Forbidden, Invalid
 
 
 def load(
-    global_options: Globals,
-    options: Mapping[str, tuple[str, object]] = MappingProxyType({}),
-    *,
-    file: bool = False,
+    global_options: Globals, options: Mapping[str, tuple[str, object]] = MappingProxyType({}), *, file: bool = False
 ) -> settings.Loaded:
     """Load the settings and print any warnings to standard error.
 

@@ -82,8 +82,7 @@ class OperationCommand(CommandLine):
             raise
         if duplicate := next((name for name in options if name in data), None):
             raise Invalid(
-                f"{duplicate} was passed twice",
-                f"pass it either as an argument or with {self.option_of(duplicate)}",
+                f"{duplicate} was passed twice", f"pass it either as an argument or with {self.option_of(duplicate)}"
             )
         data |= {name: self._read_option(name, value, inputs) for name, value in options.items()}
         if inputs.taken and encoding:
@@ -99,12 +98,12 @@ class OperationCommand(CommandLine):
 
         ctx = click.get_current_context()
         data = self.read(ctx)
-        global_options = globals_of(ctx)
+        options = globals_of(ctx)
         if "project" in self.fields:
             # The project is a request field here, and the operation validates it.
-            flags = {name: value for name, value in global_options.flags.items() if name != "project"}
-            global_options = replace(global_options, flags=flags)
-        return run_operation(self.operation, data, global_options)
+            flags = {name: value for name, value in options.flags.items() if name != "project"}
+            options = replace(options, flags=flags)
+        return run_operation(self.operation, data, options)
 
     def _read_arguments(self, words: list[str], inputs: values.Inputs, options: Container[str]) -> dict[str, object]:
         places = [
@@ -112,11 +111,7 @@ class OperationCommand(CommandLine):
         ]
         return {
             place.field: values.read(
-                self.fields[place.field],
-                texts,
-                inputs,
-                stdin=place.field == self.line.stdin,
-                label=place.shown,
+                self.fields[place.field], texts, inputs, stdin=place.field == self.line.stdin, label=place.shown
             )
             for place, texts in assign(places, words).items()
         }
@@ -127,12 +122,12 @@ class OperationCommand(CommandLine):
         texts = [str(part) for part in value] if isinstance(value, tuple) else [str(value)]
         return values.read(self.fields[name], texts, inputs, stdin=name == self.line.stdin, label=self.option_of(name))
 
-    def _take_project(self, data: dict[str, object], global_options: Globals) -> None:
-        if global_options.project is None or "project" not in self.fields:
+    def _take_project(self, data: dict[str, object], options: Globals) -> None:
+        if options.project is None or "project" not in self.fields:
             return
         if "project" in data:
             raise Invalid("the project was passed twice", "pass it either as an argument or with --project")
-        data["project"] = global_options.project
+        data["project"] = options.project
 
     def _build_arguments(self) -> list[click.Parameter]:
         if not self.usage.positionals:

@@ -47,12 +47,12 @@ class _Stream:
         terminal.emit(data)
 
 
-def run_operation(operation: Operation, data: dict[str, object], global_options: Globals) -> int:
+def run_operation(operation: Operation, data: dict[str, object], options: Globals) -> int:
     """Run one operation on the configured database or server."""
     request = decode(operation, data)
     request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
-    settings = load(global_options).settings
+    settings = load(options).settings
     admit_operation(settings, operation, request)
     if named := getattr(request, "project", None):
         from cortex.settings import project_consent  # most commands name no project
@@ -61,23 +61,23 @@ def run_operation(operation: Operation, data: dict[str, object], global_options:
     if _uses_current_project(operation, request):
         follow_project(settings)
     if operation.name in ("node.status", "activity.list"):
-        require_memory(settings, global_options)
+        require_memory(settings, options)
     result = _dispatch(settings, operation, request, stream)
-    code = print_result(result, as_json=global_options.json, beside=stream.used)
-    if not global_options.json:
+    code = print_result(result, as_json=options.json, beside=stream.used)
+    if not options.json:
         terminal.note(
             [
                 *_note_searched_project(settings, operation, request, result),
-                *_note_new_project(global_options, request, result),
+                *_note_new_project(options, request, result),
             ]
         )
     resident.start_if_wanted(settings)
     return code
 
 
-def require_memory(settings: Settings, global_options: Globals) -> None:
+def require_memory(settings: Settings, options: Globals) -> None:
     """Raise Unavailable, with a hint for new users, if the default database does not exist."""
-    if "db" in global_options.flags:
+    if "db" in options.flags:
         return
     if settings.url is None and not (settings.db.exists() or settings.db.is_symlink() or has_only_code(settings)):
         hint = "run `cortex install` to create it and connect your AI tools, or `cortex init` to only create it"
@@ -173,14 +173,12 @@ def _note_searched_project(
     return [f"searched the project {terminal.one_line(project)}; pass --all-projects to search all of them"]
 
 
-def _note_new_project(global_options: Globals, request: Request[Any], result: Struct) -> list[str]:
+def _note_new_project(options: Globals, request: Request[Any], result: Struct) -> list[str]:
     """Warn if a store created the project that it named. The name may be a typo, or the first word of unquoted text."""
     if not isinstance(result, StoredFact) or not result.new_project or getattr(request, "project", None) is None:
         return []
     hint = (
-        ""
-        if global_options.project is not None or " " in result.content
-        else "; put quotes around text that contains spaces"
+        "" if options.project is not None or " " in result.content else "; put quotes around text that contains spaces"
     )
     return [f"{terminal.one_line(result.project)} is a new project{hint}"]
 

@@ -37,10 +37,10 @@ def show(ctx: click.Context) -> int:
     from cortex.cli.load_settings import load
     from cortex.cli.run import print_result
 
-    global_options = globals_of(ctx)
-    loaded = load(global_options)
+    options = globals_of(ctx)
+    loaded = load(options)
     shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in settings.SETTINGS])
-    if global_options.json:
+    if options.json:
         return print_result(shown, as_json=True)
     terminal.say(_format_table(shown.settings))
     return 0
@@ -58,9 +58,9 @@ def allow(ctx: click.Context) -> int:
     """Allow this repository to use the project in its .cortex.toml."""
     from cortex.cli.run import print_result
 
-    global_options = globals_of(ctx)
-    project = settings.resolve(flags=global_options.flags, consents=True).settings.project
-    if global_options.json:
+    options = globals_of(ctx)
+    project = settings.resolve(flags=options.flags, consents=True).settings.project
+    if options.json:
         return print_result(AllowedProject(project), as_json=True)
     terminal.say([terminal.one_line(f"This repository may now read and write the project {project!r}.")])
     return 0

@@ -19,12 +19,12 @@ from cortex.ops.transfer.export import ExportFacts
 from cortex.ops.transfer.import_request import ImportFiles
 
 
-def export_encrypted(request: ExportFacts, global_options: Globals, passphrase_file: BinaryIO | None) -> int:
+def export_encrypted(request: ExportFacts, options: Globals, passphrase_file: BinaryIO | None) -> int:
     """Export to the file, folder or URL in `request.output`, and print the report."""
     if request.output is None:
         raise Invalid("an encrypted export needs --output", "pass a file, a folder or s3://BUCKET/PREFIX/")
     request.check()
-    settings = load(global_options).settings
+    settings = load(options).settings
     passphrase = read_passphrase(settings, passphrase_file, confirm=True)
     storage, name = encrypted_export.choose_destination(settings, request.output)
     if request.project is None:
@@ -34,7 +34,7 @@ def export_encrypted(request: ExportFacts, global_options: Globals, passphrase_f
         report = call_operation(settings, structs.replace(request, output=str(plain)))
         with show_progress() as progress:
             encrypted_export.store_export(settings, plain, storage, name, passphrase, progress)
-    return print_result(structs.replace(report, path=storage.locate(name)), as_json=global_options.json)
+    return print_result(structs.replace(report, path=storage.locate(name)), as_json=options.json)
 
 
 def is_encrypted_source(source: str) -> bool:
@@ -48,13 +48,11 @@ def is_encrypted_source(source: str) -> bool:
         return False  # the plain import reports what is wrong with the path
 
 
-def import_encrypted(
-    request: ImportFiles, global_options: Globals, passphrase_file: BinaryIO | None, *, watch: bool
-) -> int:
+def import_encrypted(request: ImportFiles, options: Globals, passphrase_file: BinaryIO | None, *, watch: bool) -> int:
     """Import the encrypted export in `request.paths`, and print the report."""
     if watch or len(request.paths) > 1:
         raise Invalid("cannot import an encrypted export with other paths or --watch", "pass only the export")
-    settings = load(global_options).settings
+    settings = load(options).settings
     passphrase = read_passphrase(settings, passphrase_file, confirm=False)
     with ExitStack() as stack:
         with show_progress() as progress:
@@ -64,4 +62,4 @@ def import_encrypted(
             follow_project(settings)
         report = call_operation(settings, structs.replace(request, paths=[str(plain)]))
     files = [structs.replace(file, path=file.path.replace(str(plain), location)) for file in report.files]
-    return print_result(structs.replace(report, files=files), as_json=global_options.json)
+    return print_result(structs.replace(report, files=files), as_json=options.json)

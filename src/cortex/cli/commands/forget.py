@@ -88,8 +88,8 @@ class RemoveCommand(OperationCommand):
         }
         return _remove_many(_choose_removal(self.operation).many, data, global_options)
 
-    def _remove_one(self, data: dict[str, object], global_options: Globals) -> int:
-        settings = load(global_options).settings
+    def _remove_one(self, data: dict[str, object], options: Globals) -> int:
+        settings = load(options).settings
         fact = call_operation(settings, ShowFact(id=str(data["id"])))
         text = fact.content[:SHOWN_TEXT_CHARS] + "…" * (len(fact.content) > SHOWN_TEXT_CHARS)
         heading = f"{short(fact.id)}  {terminal.one_line(fact.project)}  {counted(fact.revision, 'revision')}"
@@ -107,15 +107,15 @@ class RemoveManyCommand(OperationCommand):
         return _remove_many(self.operation, self.read(ctx), globals_of(ctx))
 
 
-def _remove_many(operation: Operation, data: dict[str, object], global_options: Globals) -> int:
+def _remove_many(operation: Operation, data: dict[str, object], options: Globals) -> int:
     request = cast("ForgetFacts", decode(operation, data))  # or another request with `yes` and `if_digest`
-    settings = load(global_options).settings
+    settings = load(options).settings
     result = call_operation(settings, request)
-    code = print_result(result, as_json=global_options.json)
+    code = print_result(result, as_json=options.json)
     if request.yes or not result.facts:
         return code
     removal, count = _choose_removal(operation), counted(result.facts, "fact")
-    if not _can_prompt(global_options):
+    if not _can_prompt(options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])
         return exit_codes.REFUSED
@@ -129,9 +129,9 @@ def _choose_removal(operation: Operation) -> _Removal:
     return _RETRACT if operation.name.startswith("fact.retract") else _ERASE
 
 
-def _can_prompt(global_options: Globals) -> bool:
+def _can_prompt(options: Globals) -> bool:
     """Check whether to prompt. Never prompt if a script reads the output, even one started from a terminal."""
-    return terminal.is_interactive() and terminal.is_terminal(sys.stdout) and not global_options.json
+    return terminal.is_interactive() and terminal.is_terminal(sys.stdout) and not options.json
 
 
 def _confirm(removal: _Removal, selection: str) -> bool:

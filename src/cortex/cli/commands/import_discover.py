@@ -55,28 +55,28 @@ class Discovery(Struct, frozen=True, kw_only=True):
         return 1 if (self.changes and not self.imported) or lost else 0
 
 
-def discover(global_options: Globals, *, yes: bool | None, watch: bool, allow_secret: bool) -> int:
+def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: bool) -> int:
     """Preview the discovered files, import them after a confirmation, and optionally watch them for changes.
 
     `yes` skips the confirmation. If it is None, only print the preview.
     """
-    settings = load(global_options).settings
+    settings = load(options).settings
     naming = document_names.naming_context(current_folder(), follow_project(settings), shared=settings.url is not None)
     discovered, skipped = discovery.discover(naming)
     stamps = watch_files.file_stamps(each.path for each in discovered)
     result = _import_discovered(settings, discovered, skipped, naming, dry_run=True, allow_secret=allow_secret)
     if yes is None:
-        _print_discovery(result, as_json=global_options.json)
+        _print_discovery(result, as_json=options.json)
         return 0
     if result.changes and not yes:
-        _print_discovery(result, as_json=global_options.json)
-        if global_options.json or not (terminal.is_interactive() and terminal.confirm("Import these files?")):
+        _print_discovery(result, as_json=options.json)
+        if options.json or not (terminal.is_interactive() and terminal.confirm("Import these files?")):
             terminal.note(["nothing was imported: run `cortex import --discover --yes` to import these files"])
             return result.exit_code
     was_previewed = result.changes and not yes
     if result.changes:
         result = _import_discovered(settings, discovered, skipped, naming, dry_run=False, allow_secret=allow_secret)
-    _print_discovery(structs.replace(result, passed_over=[]) if was_previewed else result, as_json=global_options.json)
+    _print_discovery(structs.replace(result, passed_over=[]) if was_previewed else result, as_json=options.json)
     if not watch:
         return result.exit_code
 
@@ -87,7 +87,7 @@ def discover(global_options: Globals, *, yes: bool | None, watch: bool, allow_se
         changed = [each for each in discovered if each.path in paths or each.path.parent in folders]
         result = _import_discovered(settings, changed, skipped, naming, dry_run=False, allow_secret=allow_secret)
         if result.files:
-            _print_discovery(structs.replace(result, passed_over=[]), as_json=global_options.json)
+            _print_discovery(structs.replace(result, passed_over=[]), as_json=options.json)
 
     watch_files.watch(stamps, lambda: [each.path for each in discovery.discover(naming)[0]], import_changed)
     return 0

@@ -44,11 +44,11 @@ def confirm_plan(paths: Sequence[str], *, ask: bool) -> bool:
     return False
 
 
-def watch_paths(request: ImportFiles, global_options: Globals) -> int:
+def watch_paths(request: ImportFiles, options: Globals) -> int:
     """Import files and folders, then import their changes until the process is stopped."""
     if request.dry_run or request.name or not STANDARD_INPUT.isdisjoint(request.paths):
         raise Invalid("cannot combine --watch with standard input, --name or --dry-run", "omit one of them")
-    settings = load(global_options).settings
+    settings = load(options).settings
     if request.project is None:
         follow_project(settings)
     request = structs.replace(request, end_missing=True)
@@ -70,10 +70,10 @@ def watch_paths(request: ImportFiles, global_options: Globals) -> int:
         report = call_operation(settings, structs.replace(request, paths=present) if can_import_singly else request)
         changed_files = [file for file in report.files if file.stored or file.revised or file.ended or file.failed]
         if changed_files:
-            print_result(sum_reports(report.project, changed_files, [], dry_run=False), as_json=global_options.json)
+            print_result(sum_reports(report.project, changed_files, [], dry_run=False), as_json=options.json)
 
     stamps = watch_files.file_stamps(list_files())
-    code = print_result(call_operation(settings, request), as_json=global_options.json)
+    code = print_result(call_operation(settings, request), as_json=options.json)
     if not all(os.access(path, os.F_OK) for path in request.paths):
         return code
     watch_files.watch(stamps, list_files, import_changed)

@@ -65,9 +65,7 @@ _DRY_RUN = click.option("--dry-run", is_flag=True, help="Show the changes withou
 )
 @click.option("--no-keep", is_flag=True, help="Install hooks that add facts but save nothing from sessions.")
 @click.option(
-    "--allow-tools/--no-allow-tools",
-    default=None,
-    help="Let the model read, store, revise and vote without a prompt.",
+    "--allow-tools/--no-allow-tools", default=None, help="Let the model read, store, revise and vote without a prompt."
 )
 @click.option(
     "--follow-memory/--no-follow-memory",
@@ -101,15 +99,15 @@ def install(
     --client, Cortex detects the tools on this machine. At a terminal, it asks before it adds hooks, allows tools or
     follows memory folders. Installing again preserves your earlier choices.
     """
-    global_options, choices = globals_of(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
-    loaded = load(global_options)
+    options, choices = globals_of(ctx), Choices(hooks, no_keep, skill, code, allow_tools, follow_memory)
+    loaded = load(options)
     home = loaded.settings.home
     _check_choices(choices, loaded.settings)
     git_config = git_driver.plan_driver(scope) if git_merge else None
     if git_merge and not client and choices == _NO_CHOICES:
         if not dry_run:
             _copy_cached_program(home)
-        return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), global_options)
+        return print_installed(_install_driver(git_config, loaded, dry_run=dry_run), options)
     hosts = [clients.BY_NAME[name] for name in dict.fromkeys(client)] or _find_hosts(scope)
     overrides = _collect_overrides(loaded)
     # An option that a client does not support is an error if only that client was named. Otherwise it is dropped for
@@ -118,10 +116,10 @@ def install(
     plans = [make_plan(host, scope, home, overrides, adapt_choices(host, choices)) for host in hosts]
     if dry_run:
         return print_installed(
-            [*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], global_options
+            [*_install_driver(git_config, loaded, dry_run=True), *map(_preview_plan, plans)], options
         )
     shown: set[PlanItem] = set()
-    if not (yes or global_options.json) and terminal.is_interactive():
+    if not (yes or options.json) and terminal.is_interactive():
         if not (client or confirm_clients(plans, shown)):
             terminal.note(["nothing was written"])
             return 0
@@ -137,7 +135,7 @@ def install(
         structs.replace(result, plan=[item for item in result.plan if item not in shown])
         for result in _apply_plans(plans, scope, home, choices)
     ]
-    return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], global_options)
+    return print_installed([*_install_driver(git_config, loaded, dry_run=False), *results], options)
 
 
 def _check_choices(choices: Choices, current: Settings) -> None:
@@ -252,10 +250,7 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
 
 @click.command(cls=CommandLine)
 @click.option(
-    "--client",
-    multiple=True,
-    type=_CLIENTS,
-    help="The AI tool to remove Cortex from. May be repeated.  [default: all]",
+    "--client", multiple=True, type=_CLIENTS, help="The AI tool to remove Cortex from. May be repeated.  [default: all]"
 )
 @click.option("--scope", type=_SCOPES, help="Remove only the user-wide or the project install.  [default: both]")
 @click.option("--git-merge", is_flag=True, help="Remove the git merge driver. Alone, it skips clients.")
@@ -269,8 +264,8 @@ def uninstall(
     Restores each configuration file. If a file has changed since the install, only Cortex's entries are removed.
     Cortex's background processes are stopped, and your facts are not deleted.
     """
-    global_options = globals_of(ctx)
-    settings = load(global_options).settings
+    options = globals_of(ctx)
+    settings = load(options).settings
     home = settings.home
     hosts, files = dict[str, None](), list[ChangedFile]()
     changes, damaged = ([], []) if git_merge and not client else _plan_uninstall(home, client, scope)
@@ -285,8 +280,8 @@ def uninstall(
     for config in git_driver.uninstall_driver(scope, home, dry_run=dry_run) if git_merge or not client else ():
         hosts[GIT] = None
         files.append(ChangedFile(path=str(config), done="to be taken out of" if dry_run else "taken out of"))
-    if global_options.json or files:
-        print_uninstalled(UninstallResult(clients=list(hosts), files=files), global_options, dry_run=dry_run)
+    if options.json or files:
+        print_uninstalled(UninstallResult(clients=list(hosts), files=files), options, dry_run=dry_run)
     elif not damaged:
         hint = "" if not client and scope is None else "; run `cortex uninstall` without options to check everywhere"
         terminal.note([f"nothing to uninstall{hint}"])

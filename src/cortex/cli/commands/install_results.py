@@ -72,8 +72,8 @@ class UninstallResult(Struct, frozen=True, kw_only=True):
     files: list[ChangedFile]
 
 
-def print_installed(results: list[InstallResult], global_options: Globals) -> int:
-    if global_options.json:
+def print_installed(results: list[InstallResult], options: Globals) -> int:
+    if options.json:
         return print_result(InstallResults(**structs.asdict(results[-1]), installed=results), as_json=True)
     if plan := format_plan({result.client: result.plan for result in results if result.client != GIT}):
         terminal.say(["The plan:", *plan, ""])
@@ -101,8 +101,8 @@ def format_plan(plans: Mapping[str, list[PlanItem]]) -> list[str]:
     return lines
 
 
-def print_uninstalled(result: UninstallResult, global_options: Globals, *, dry_run: bool) -> None:
-    if global_options.json:
+def print_uninstalled(result: UninstallResult, options: Globals, *, dry_run: bool) -> None:
+    if options.json:
         print_result(result, as_json=True)
         return
     summary = [] if dry_run else [f"Removed Cortex from {', '.join(map(_name_client, result.clients))}"]

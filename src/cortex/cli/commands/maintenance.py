@@ -70,8 +70,8 @@ def restore(
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
 
-    global_options = globals_of(ctx)
-    settings = load(global_options, file=True).settings
+    options = globals_of(ctx)
+    settings = load(options, file=True).settings
     is_encrypted = is_url(source) or names_folder(source) or is_archive(Path(source))
     passphrase = read_passphrase(settings, passphrase_file, confirm=False) if is_encrypted else None
     with show_progress() as progress:
@@ -81,7 +81,7 @@ def restore(
             if restore_forgotten:
                 raise Invalid("--restore-forgotten cannot be combined with --workspace", "pass only one of them")
             return print_result(
-                restore_workspace(settings, source, workspace, passphrase, progress), as_json=global_options.json
+                restore_workspace(settings, source, workspace, passphrase, progress), as_json=options.json
             )
         if passphrase is None:
             restored = maintenance.restore(settings, Path(source), progress, restore_forgotten=restore_forgotten)
@@ -89,7 +89,7 @@ def restore(
             restored = maintenance.restore_all(
                 settings, source, passphrase, progress, restore_forgotten=restore_forgotten
             )
-    if global_options.json:
+    if options.json:
         return print_result(restored, as_json=True)
     terminal.say(_format_restored(restored))
     return restored.exit_code
@@ -101,7 +101,8 @@ def _format_restored(restored: Restored) -> Iterator[str]:
 
     excluded = ["forgotten", "forgotten_ids", "undone", "undone_more", "untold", "files_before", "settings_changed"]
     excluded += ["carried_over", "carried_over_more", "dropped", "warnings", "workspace_notes", "private"]
-    excluded += [name for name in ("files", "workspaces", "workspace_errors") if not getattr(restored, name)]
+    optional = ("files", "workspaces", "workspace_errors", "note", "votes_note")
+    excluded += [name for name in optional if not getattr(restored, name)]
     yield from plain.part(restored, excluded)
     yield from (f"saved a replaced file as {one_line(path)}" for path in restored.files_before)
     yield from (f"setting {one_line(change)}" for change in restored.settings_changed)
@@ -175,10 +176,10 @@ def migrate(ctx: click.Context) -> int:
     from cortex.cli.progress import show_progress
     from cortex.cli.run import print_result
 
-    global_options = globals_of(ctx)
+    options = globals_of(ctx)
     with show_progress() as progress:
-        migrated = maintenance.migrate_file(load(global_options, file=True).settings, progress)
-    if global_options.json:
+        migrated = maintenance.migrate_file(load(options, file=True).settings, progress)
+    if options.json:
         return print_result(migrated, as_json=True)
     if migrated.imported is None:
         terminal.say(plain.part(migrated, ["imported", "only_in_backup"]))

@@ -58,29 +58,23 @@ def review(
     from cortex.ops.invoke import decode
     from cortex.ops.review import deciding, listing, undoing
 
-    global_options = globals_of(ctx)
+    options = globals_of(ctx)
     selection = {name: value for name, value in rest.items() if value is not False and value not in (None, ())}
     _check_options(items, action, selection, has_text=text is not None, undo=undo)
-    settings = load(global_options).settings
-    require_memory(settings, global_options)
+    settings = load(options).settings
+    require_memory(settings, options)
     if undo:
-        return print_result(
-            call_operation(settings, decode(undoing.undo, {"decisions": items})), as_json=global_options.json
-        )
+        return print_result(call_operation(settings, decode(undoing.undo, {"decisions": items})), as_json=options.json)
     if items:
         decision = decode(deciding.decide, {"items": items, "action": action, "text": text})
-        return print_result(call_operation(settings, decision), as_json=global_options.json)
+        return print_result(call_operation(settings, decision), as_json=options.json)
     request = cast("ListReview", decode(listing.list_queue, selection))
     follow_project(settings)
     if action is not None:
         outcome = _decide_kinds(settings, request, action, yes=yes)
-        return print_result(outcome, as_json=global_options.json)
-    if (
-        global_options.json
-        or "limit" in selection
-        or not (terminal.is_interactive() and terminal.is_terminal(sys.stdout))
-    ):
-        return print_result(call_operation(settings, request), as_json=global_options.json)
+        return print_result(outcome, as_json=options.json)
+    if options.json or "limit" in selection or not (terminal.is_interactive() and terminal.is_terminal(sys.stdout)):
+        return print_result(call_operation(settings, request), as_json=options.json)
     from cortex.cli.review.sitting import review_at_terminal
 
     return review_at_terminal(settings, request)

@@ -24,11 +24,11 @@ def ui(ctx: click.Context, *, no_open: bool) -> int:
 
     With --url, this opens that server's dashboard, which asks for an API key.
     """
-    global_options = globals_of(ctx)
-    settings = load(global_options).settings
+    options = globals_of(ctx)
+    settings = load(options).settings
 
     def print_link(link: str, note: str) -> None:
-        if global_options.json:
+        if options.json:
             terminal.say_json(msgspec.json.encode({"url": link}).decode())
         else:
             terminal.say([link])

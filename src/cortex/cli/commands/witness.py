@@ -46,14 +46,14 @@ def serve(ctx: click.Context, host: str, port: int, state: Path | None, logs: Pa
     from cortex.cli import terminal
     from cortex.server import witness
 
-    global_options = globals_of(ctx)
-    home = load(global_options).settings.home
+    options = globals_of(ctx)
+    home = load(options).settings.home
     state_path = state or home / "witness.db"
     private_files.make_folder(state_path.parent)
 
     def print_address(target: str) -> None:
         url, _, vkey = target.partition(" ")
-        if global_options.json:
+        if options.json:
             terminal.say_json(msgspec.json.encode({"url": url, "vkey": vkey}).decode())
         else:
             terminal.say([target])

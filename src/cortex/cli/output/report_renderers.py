@@ -1,28 +1,29 @@
 """The renderers of all responses other than facts, by response type."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from msgspec import Struct
 
+from cortex.base.ids import short
+from cortex.base.plurals import counted
+from cortex.base.quoting import abridge
 from cortex.cli.output import (
     activity,
     api_keys,
     audit,
     cluster,
     conflicts,
-    forgotten,
+    facts,
     graph,
-    hook_facts,
     hub,
     imports,
     ledger,
-    private,
     reports,
     review,
     votes,
 )
-from cortex.cli.terminal import Screen
+from cortex.cli.terminal import Screen, one_line
 from cortex.ledger.findings import Verification
 from cortex.memory.prompts.selection import HookFacts
 from cortex.ops.activity.model import Activity
@@ -60,10 +61,44 @@ from cortex.ops.votes.resolve import Resolution
 from cortex.ops.votes.resubmit import Resubmitted
 from cortex.ops.votes.submit_event import SubmittedEvent
 
+_PREVIEW_CHARS = 300
+_SHARED_CHARS = 70
+
+
+def _render_hook_facts(selected: HookFacts, screen: Screen) -> Iterator[str]:
+    for fact in selected.facts:
+        yield f"{short(fact.id)}  {one_line(selected.passages.get(fact.id, fact.content))}"
+    if not selected.facts:
+        yield "a hook would add nothing"
+    for note in selected.notes:
+        yield f"note: {one_line(note)}"
+
+
+def _render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> Iterator[str]:
+    """List the newest selected facts, unless they were erased, and the number removed."""
+    for fact in result.newest:
+        yield from facts.wrap_fact(fact, screen, _PREVIEW_CHARS)
+    if result.newest and (more := result.facts - len(result.newest)):
+        yield f"and {more:,} more"
+    if not result.facts:
+        yield "no matching facts"
+    elif result.state == "retracted":
+        yield f"{counted(result.facts, 'fact')} retracted"
+    elif isinstance(result, ForgottenFacts) and result.state != "preview":
+        yield f"{counted(result.facts, 'fact')} forgotten ({result.state})"
+    if result.note:
+        yield one_line(result.note)
+
+
+def _render_shared(result: SharedFacts, _screen: Screen) -> Iterator[str]:
+    for fact in result.facts:
+        yield f"shared  {short(fact.private_id)} as {short(fact.id)}  {one_line(abridge(fact.content, _SHARED_CHARS))}"
+
+
 RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
-    HookFacts: hook_facts.render_hook_facts,
-    ForgottenFacts: forgotten.render_removed,
-    RetractedFacts: forgotten.render_removed,
+    HookFacts: _render_hook_facts,
+    ForgottenFacts: _render_removed,
+    RetractedFacts: _render_removed,
     ReviewQueue: review.format_queue,
     ReviewOutcome: review.format_outcome,
     EntityList: graph.entities,
@@ -72,7 +107,7 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     Activity: activity.render_activity,
     Diagnosis: reports.diagnosis,
     Health: reports.health,
-    SharedFacts: private.format_shared,
+    SharedFacts: _render_shared,
     ImportReport: imports.imported,
     ImportedDocuments: reports.documents,
     AuditReport: audit.report,
