@@ -1,1 +1,1 @@
-"""Code memory: workspaces, the index of their source files, and the answers drawn from it."""
+"""Code memory: workspaces, the index of their source files, and the queries that use it."""

@@ -12,14 +12,15 @@ _PREFIX_BYTES_MIN = 8
 
 
 def compress(data: bytes, base: bytes = b"") -> bytes:
-    """Zstd with a checksum: SQLite does not notice damage inside a value. What `base` has too costs little."""
+    """Compress with zstd, using `base` as a dictionary. Add a checksum, since SQLite does not detect corrupt values."""
     return zstd.compress(data, options=_WITH_CHECKSUM, zstd_dict=_make_prefix(base))
 
 
 def decompress(data: bytes, base: bytes = b"") -> bytes | None:
-    """The original bytes; None if the data is damaged."""
+    """Return the original bytes, or None if the data is corrupt."""
     try:
-        # A value is one frame. `zstd.decompress` looks for more, which takes longer than a small value itself.
+        # A value is a single frame. `zstd.decompress` looks for more frames, which takes longer than decompressing a
+        # small value.
         decompressor = zstd.ZstdDecompressor(_make_prefix(base))
         content = decompressor.decompress(data)
     except (zstd.ZstdError, TypeError):

@@ -1,4 +1,4 @@
-"""What the handler of a job may use."""
+"""The context that is passed to every job handler."""
 
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
@@ -15,16 +15,16 @@ T = TypeVar("T", bound=Resident)
 
 
 class JobCancelled(BaseException):
-    """The caller is gone or the worker ends. Like KeyboardInterrupt, it is not for handlers to catch."""
+    """The caller disconnected or the worker is stopping. Like KeyboardInterrupt, handlers must not catch it."""
 
 
 @dataclass(frozen=True)
 class JobContext:
-    """Handed to every handler. Each job has a thread of its own."""
+    """The caller, settings and shared resources of one job. Each job runs in its own thread."""
 
     caller: JobCaller
     settings: CodeSettings
-    # False where the job runs in the calling process.
+    # False if the job runs in the calling process.
     in_worker: bool
     residents: ResidentPool
     send_progress: Progress
@@ -32,7 +32,7 @@ class JobContext:
     _slots: list[ResidentSlot] = field(default_factory=list)
 
     def check_cancelled(self) -> None:
-        """Raise JobCancelled if nobody waits for the result. Long loops call it where they can safely stop."""
+        """Raise JobCancelled if the job was cancelled. Long loops call this at points where they can safely stop."""
         if self.is_cancelled():
             raise JobCancelled
 
@@ -45,7 +45,7 @@ class JobContext:
 
     @contextmanager
     def use(self, key: Hashable, open_resident: Callable[[], T]) -> Iterator[T]:
-        """The resident of `key`, opened on first use. Other jobs that want it wait; this one may enter again."""
+        """Lock and yield the cached resource for `key`, opening it on first use. The lock is reentrant."""
         with self.residents.hold(key, self._report_wait) as slot:
             self._slots.append(slot)
             try:
@@ -54,7 +54,7 @@ class JobContext:
                 self._slots.remove(slot)
 
     def discard(self, key: Hashable) -> None:
-        """Close the resident of `key`, if there is one: before its files are deleted or replaced."""
+        """Close the cached resource for `key`, if it is open. Call this before deleting or replacing its files."""
         with self.residents.hold(key, self._report_wait) as slot:
             slot.close()
 

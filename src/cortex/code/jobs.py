@@ -1,4 +1,4 @@
-"""Jobs: the requests of code memory, which the faces decode and the worker runs.
+"""Jobs: the requests of code memory, which the interfaces decode and the worker runs.
 
 Modules that define jobs and results import nothing heavy, since every calling process loads them.
 """
@@ -16,20 +16,20 @@ from cortex.base.request_base import Request
 R = TypeVar("R", bound=Struct)
 
 _NAME = Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z", extra={"form": "text without NUL"})
-WorkspaceField = Annotated[str, _NAME, Meta(description="Workspace; that of the current folder unless given.")]
+WorkspaceField = Annotated[str, _NAME, Meta(description="Workspace (default: that of the current folder).")]
 TreeField = Annotated[
     str,
     _NAME,
-    Meta(description="A worktree's folder or name, or a revision. Give the folder after moving to another worktree."),
+    Meta(description="A worktree's folder or name, or a revision. Pass the folder after moving to another worktree."),
 ]
 
 
 class Job(Request[R], frozen=True, kw_only=True):
     """The base of every job, generic in its result. The docstring of a job is the help of its operation."""
 
-    # Whether it changes more than derived data. It then needs the scope `write`, and is never sent a second time.
+    # True if the job changes more than derived data. Such a job needs the `write` scope and is never retried.
     writes: ClassVar[bool] = False
-    # The fields whose text is stored and shown to others. A secret in one is refused.
+    # The fields whose text is stored and shown to others. A job with a secret in one of them is refused.
     free_text: ClassVar[tuple[str, ...]] = ()
 
 
@@ -46,17 +46,18 @@ class TreeJob(WorkspaceJob[R], frozen=True, kw_only=True):
 
 
 class JobCaller(Struct, frozen=True, kw_only=True):
-    """Who sent a job, from where, and what it may see."""
+    """The identity, folder and permissions of a job's sender."""
 
     actor: str
     project: str
-    # Absolute. None for a caller over the network, which can only use registered workspaces.
+    # An absolute path, or None for a remote caller, which can only use registered workspaces.
     folder: str | None = None
-    # Whether it may make a folder of this machine a workspace.
+    # True if the caller may register a folder on this machine as a workspace.
     may_register: bool = False
-    # Patterns of the projects that it may see; None for all.
+    # Patterns for the projects that the caller may access. None means all projects.
     projects: tuple[str, ...] | None = None
-    # The id of its API key, and the agent that the key is bound to. Unlike `actor`, the caller cannot choose them.
+    # The id of the caller's API key, and the agent that the key is bound to. Unlike `actor`, the caller cannot choose
+    # these.
     api_key: str | None = None
     key_agent: str | None = None
     is_admin: bool = False
@@ -67,12 +68,12 @@ class JobCaller(Struct, frozen=True, kw_only=True):
         return self.folder is not None or self.may_register
 
     def reaches(self, project: str) -> bool:
-        """Whether it may see the workspaces of a project."""
+        """Check whether the caller may access the workspaces of a project."""
         return self.projects is None or match_globs(map(to_glob, self.projects), project)
 
 
 class CodeSettings(Struct, frozen=True, kw_only=True):
-    """The caller's settings `code.*`, sent with each job. A field added here is filled from the setting of its name."""
+    """The caller's `code.*` settings, sent with each job. Each field is filled from the setting of the same name."""
 
     folder: Path
     idle_seconds: int
@@ -84,6 +85,6 @@ class CodeSettings(Struct, frozen=True, kw_only=True):
 
 @functools.cache
 def find_result_type(job: type[Job[Any]]) -> type[Struct]:
-    """The `R` that a job's class was declared with."""
+    """Return the result type `R` that a job class was declared with."""
     bases = (base for parent in job.__mro__ for base in getattr(parent, "__orig_bases__", ()))
     return next(result for base in bases for result in typing.get_args(base) if isinstance(result, type))

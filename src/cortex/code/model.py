@@ -15,7 +15,7 @@ Isolation: TypeAlias = Literal["snapshot", "read_committed", "serializable"]
 
 
 class WorkspaceRecord(Struct, frozen=True, kw_only=True):
-    """A registered repository or folder. `id` names its folder in Cortex's home; `revision` counts seen changes."""
+    """A registered repository or folder. `id` names its folder in Cortex's home; `revision` counts detected changes."""
 
     id: str
     name: str
@@ -30,14 +30,14 @@ class WorkspaceRecord(Struct, frozen=True, kw_only=True):
 
 
 class WorkspaceList(Struct, frozen=True):
-    """The workspaces that the caller may see, and the errors of work files that cannot be read."""
+    """The workspaces that the caller may access, and the errors for workspace databases that cannot be read."""
 
     workspaces: list[WorkspaceRecord]
     unreadable: list[str] = []
 
 
 class WorkspaceDetails(WorkspaceRecord, frozen=True, kw_only=True):
-    """A workspace with its worktrees and the sizes of its two files."""
+    """A workspace with its worktrees and the sizes of its index and its workspace database."""
 
     worktrees: list[Worktree]
     index_bytes: int
@@ -45,14 +45,18 @@ class WorkspaceDetails(WorkspaceRecord, frozen=True, kw_only=True):
 
 
 class WorkspaceDeleted(Struct, frozen=True):
-    """A workspace that Cortex no longer knows. Its folder is untouched."""
+    """A workspace that was removed from Cortex. Its source folder is untouched."""
 
     name: str
     root: str
 
 
 class WorkspaceVerification(Struct, frozen=True, kw_only=True):
-    """`problems` are in the work file and need a backup. `repairs` were in the index, which has been rebuilt."""
+    """The result of verifying a workspace.
+
+    `problems` were found in the workspace database, which must be restored from a backup. `repairs` were found in the
+    index, which has been rebuilt.
+    """
 
     workspace: str
     ok: bool
@@ -63,10 +67,10 @@ class WorkspaceVerification(Struct, frozen=True, kw_only=True):
 
 
 class IndexStatus(Struct, frozen=True, kw_only=True):
-    """What the index holds of one tree. `skipped` and `syntax_errors` (path to first line) list at most 200 each.
+    """Index statistics for one tree. `skipped` and `syntax_errors` (path to first line) list at most 200 each.
 
-    `parsed` counts the files that this request parsed. `scan_reason` says why each question scans the folder; it is
-    None while a change feed watches it.
+    `parsed` counts the files that this request parsed. `scan_reason` says why each query must scan the folder, and is
+    None while a change feed watches the folder.
     """
 
     tree: TreeInfo
@@ -119,7 +123,7 @@ class CodeSession(Struct, frozen=True, kw_only=True):
 
 
 class SessionMergeRecord(Struct, frozen=True, kw_only=True):
-    """A merge that took place. `overwritten` names the files in which `force` replaced changes of the target."""
+    """A completed merge. `overwritten` lists the files in which `force` replaced changes of the target."""
 
     at: str
     author: str

@@ -1,4 +1,4 @@
-"""State that outlives a job, such as an open workspace: one user at a time, bounded, and maintained between jobs."""
+"""A pool of resources that stay open between jobs, such as workspaces. Each is used by one job at a time."""
 
 import logging
 import threading
@@ -14,27 +14,27 @@ logger = logging.getLogger("cortex.code.worker")
 
 
 class Resident:
-    """The base of such state. Its methods are called from any thread, but never during a job that uses it."""
+    """The base class of a pooled resource. The pool calls its methods from any thread, but never while it is in use."""
 
-    # Set by the pool. True as soon as a job arrives: a step of `work` that may take long polls it and returns.
+    # Set by the pool. Returns true as soon as a job arrives. A long step of `work` must poll it and return early.
     should_yield: Callable[[], bool] = staticmethod(lambda: False)
 
     def tick(self) -> None:
-        """Called about once a second, also while jobs keep coming. It has to be quick."""
+        """Do quick periodic work. Called about once a second, even while jobs keep arriving."""
 
     def work(self) -> bool:
-        """Do one short step of background work, after a quiet second. Returns whether more is left."""
+        """Do one short step of background work, and return whether more remains. Called after an idle second."""
         return False
 
     def trim(self) -> None:
-        """Drop caches, since memory is short."""
+        """Drop caches, because memory is low."""
 
     def trim_in_use(self) -> None:
-        """Like `trim`, for the resident that was used last. It may keep what is small and slow to compute."""
+        """Trim the most recently used resource, which may keep results that are small and slow to compute."""
         self.trim()
 
     def close(self) -> None:
-        """Release files, threads and child processes. The next job opens a new resident."""
+        """Release files, threads and child processes. The next job opens the resource again."""
 
 
 T = TypeVar("T", bound=Resident)
@@ -42,34 +42,37 @@ Report = tuple[int, int, str]
 
 
 class ResidentSlot:
-    """The place of one resident in the pool."""
+    """One entry of the pool: a resource, its lock and its usage times."""
 
     def __init__(self) -> None:
         self.lock = threading.RLock()
         self.resident: Resident | None = None
-        # Jobs that hold the lock or wait for it.
+        # The number of jobs that hold the lock or wait for it.
         self.users = 0
         self.used_at = time.monotonic()
         self.trimmed_at = float("-inf")
-        # The progress of the job that holds the lock, which is shown to those that wait.
+        # The progress of the job that holds the lock, which is shown to waiting jobs.
         self.report: Report | None = None
 
     def close(self) -> None:
-        """Close the resident. The caller holds the lock."""
+        """Close the resource. The caller must hold the lock."""
         resident, self.resident = self.resident, None
         if resident is not None:
             try:
                 resident.close()
-            except Exception:  # logged, so that the other residents are still closed
+            except Exception:  # only logged, so that the other resources are still closed
                 logger.exception("closing %s failed", type(resident).__name__)
 
     def visit(self, action: Callable[[Resident], object]) -> bool:
-        """The truth of `action(resident)`; false where a job has the resident. One that fails is closed."""
+        """Run `action` on the resource and return its result as a bool, or False if a job is using it.
+
+        If the action raises, close the resource.
+        """
         if self.users or not self.lock.acquire(blocking=False):
             return False
         try:
             return self.resident is not None and bool(action(self.resident))
-        except Exception:  # logged, since no caller waits for background work; the next job opens it anew
+        except Exception:  # no caller to report to; the next job reopens the resource
             logger.exception("background work of %s failed", type(self.resident).__name__)
             self.close()
             return False
@@ -78,7 +81,7 @@ class ResidentSlot:
 
 
 class ResidentPool:
-    """Residents by key. Beyond RESIDENTS_MAX, those that were used longest ago are closed."""
+    """Open resources by key. Above RESIDENTS_MAX, the least recently used ones are closed."""
 
     def __init__(self, should_yield: Callable[[], bool]) -> None:
         self._should_yield = should_yield
@@ -87,7 +90,7 @@ class ResidentPool:
 
     @contextmanager
     def hold(self, key: Hashable, while_waiting: Callable[[Report | None], None]) -> Iterator[ResidentSlot]:
-        """Lock the slot of `key`. `while_waiting` ends the wait by raising."""
+        """Lock the slot of `key`. `while_waiting` is called during the wait, and can end it by raising."""
         with self._lock:
             slot = self._slots.setdefault(key, ResidentSlot())
             slot.users += 1
@@ -105,25 +108,25 @@ class ResidentPool:
             self.shrink(RESIDENTS_MAX)
 
     def fill(self, slot: ResidentSlot, open_resident: Callable[[], T]) -> T:
-        """The resident of a locked slot, opened if need be."""
+        """Return the resource of a locked slot, opening it if needed."""
         if slot.resident is None:
             slot.resident = open_resident()
             slot.resident.should_yield = self._should_yield
         return cast("T", slot.resident)
 
     def list_slots(self) -> list[ResidentSlot]:
-        """The slots with a resident, the most recently used first."""
+        """Return the slots that have an open resource, most recently used first."""
         with self._lock:
             slots = [slot for slot in self._slots.values() if slot.resident is not None]
         return sorted(slots, key=lambda slot: -slot.used_at)
 
     def shrink(self, count: int) -> None:
-        """Close all but the `count` most recently used residents, as far as no job has them."""
+        """Close all but the `count` most recently used resources, skipping those in use."""
         for slot in self.list_slots()[count:]:
             with self._lock:
                 if slot.users or not slot.lock.acquire(blocking=False):
                     continue
-                slot.users += 1  # keeps the slot, so that a new job waits until the old resident is closed
+                slot.users += 1  # keep the slot, so that a new job waits until the old resource is closed
             slot.close()
             slot.lock.release()
             with self._lock:

@@ -1,4 +1,4 @@
-"""What the index file and the work file share: transactions, and locks between processes."""
+"""Transactions and inter-process locks, shared by the index database and the workspace database."""
 
 import os
 import time
@@ -25,7 +25,7 @@ class LockBusy(Unavailable):
 
 @contextmanager
 def transaction(db: Tx) -> Iterator[Tx]:
-    """A write transaction, or a savepoint inside one. It takes the write lock first, so its reads stay true."""
+    """Open a write transaction, or a savepoint inside one. The write lock is taken first, so reads stay valid."""
     if db.in_transaction:
         with db:
             yield db
@@ -41,7 +41,7 @@ def transaction(db: Tx) -> Iterator[Tx]:
 
 @contextmanager
 def unsynced_transaction(db: Tx) -> Iterator[Tx]:
-    """A transaction that does not wait for the disk. It survives a kill, but a power cut may undo it."""
+    """Open a transaction that skips fsync. Its commit survives a killed process, but a power cut may undo it."""
     with ExitStack() as stack:
         if not db.in_transaction:
             stack.callback(db.pragma, "synchronous", db.pragma("synchronous"))
@@ -61,7 +61,7 @@ def hold_lock(path: Path, progress: Progress = silent, deadline: float | None = 
                     yield
                     return
             if time.monotonic() > deadline:
-                raise LockBusy(f"another process keeps {path} locked", "try again", retry_after_ms=1_000)
+                raise LockBusy(f"another process holds the lock {path}", "try again", retry_after_ms=1_000)
             progress(0, 0, "waiting for another process")
             time.sleep(_LOCK_POLL_SECONDS)
     finally:
@@ -69,7 +69,7 @@ def hold_lock(path: Path, progress: Progress = silent, deadline: float | None = 
 
 
 def identify_file(path: Path) -> tuple[int, int] | None:
-    """Device and inode, which tell whether an open database file was deleted or replaced."""
+    """Return a file's device and inode, which show whether an open database was deleted or replaced."""
     try:
         status = path.stat()
     except OSError:
@@ -78,5 +78,5 @@ def identify_file(path: Path) -> tuple[int, int] | None:
 
 
 def measure_database(path: Path) -> int:
-    """The bytes of a database file with its write-ahead log."""
+    """Return the size in bytes of a database file and its write-ahead log."""
     return sum(status.st_size for file in (path, Path(f"{path}-wal")) if (status := stat_or_none(file)))

@@ -1,4 +1,4 @@
-"""What parsing a file gives: its units, the names that it mentions, its intermediate form and its syntax errors."""
+"""The result of parsing a file: its symbols, mentioned names, intermediate representation and syntax errors."""
 
 import hashlib
 
@@ -19,10 +19,10 @@ class UnitParameter(Struct, frozen=True, omit_defaults=True):
 
 
 class Unit(Struct, omit_defaults=True):
-    """A named part of a file. Its ordinal is its place in `ParsedFile.units`; the first is the file, of kind `module`.
+    """A symbol in a file. Its ordinal is its index in `ParsedFile.units`, whose first item is the file (kind `module`).
 
-    A unit depends on the file's content alone, so `qualified_name` (`Cart.total`) leaves out the module. Lines count
-    from 1 and include `end_line`; bytes exclude `end_byte`. Both cover the decorators. `parent` is an ordinal.
+    A symbol depends only on the file's content, so `qualified_name` (`Cart.total`) omits the module. Lines start at 1
+    and include `end_line`; byte ranges exclude `end_byte`. Both cover the decorators. `parent` is an ordinal.
     """
 
     kind: str
@@ -45,7 +45,7 @@ class Unit(Struct, omit_defaults=True):
 
 
 class UnitId(Struct, frozen=True, order=True, gc=False):
-    """A unit of a tree."""
+    """The identity of a symbol in a tree."""
 
     path: str
     ordinal: int
@@ -54,8 +54,9 @@ class UnitId(Struct, frozen=True, order=True, gc=False):
 class ParsedFile(Struct, frozen=True):
     """Everything that is derived from one blob.
 
-    `mentions` are the keys under which `TreeView.files_mentioning` must find the file. `form` is not compressed, and
-    is empty for a language without edges. `error_lines` are the first lines with syntax errors.
+    `mentions` are the keys under which `TreeView.files_mentioning` must find the file. `form` is the uncompressed
+    intermediate representation, and is empty for a language without call resolution. `error_lines` are the first lines
+    with syntax errors.
     """
 
     units: list[Unit]
@@ -65,10 +66,10 @@ class ParsedFile(Struct, frozen=True):
 
 
 def hash_body(text: bytes, indentation: bytes = b"") -> str:
-    """Hash the text of a unit, from which the caller has cut its name.
+    """Hash the text of a symbol, from which the caller has removed its name.
 
-    Line ends, blank lines, trailing spaces and the unit's own indentation do not count, so the hash survives a rename
-    and a move to another file or nesting depth.
+    Line endings, blank lines, trailing spaces and the symbol's own indentation are ignored, so the hash survives a
+    rename and a move to another file or nesting depth.
     """
     lines = (text.replace(b"\n" + indentation, b"\n") if indentation else text).splitlines()
     return hashlib.blake2b(b"\n".join(filter(None, map(bytes.rstrip, lines))), digest_size=8).hexdigest()

@@ -1,4 +1,4 @@
-"""The work file of a workspace: what cannot be derived again. It is migrated, and never thrown away."""
+"""The workspace database (`work.db`), for data that cannot be rebuilt. Unlike the index, it is never discarded."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -28,7 +28,7 @@ _RESTORE_HINT = "restore a backup with `cortex restore FROM`"
 
 @cache
 def load_migrations() -> tuple[str, ...]:
-    """The SQL of the files in `migrations/`, in order. A file that was released never changes."""
+    """Return the SQL of the files in `migrations/`, in order. A released migration must never change."""
     files = sorted(Path(__file__).with_name("migrations").glob("*.sql"))
     assert [int(file.name[:4]) for file in files] == list(range(1, len(files) + 1)), "numbered without gaps"
     return tuple(file.read_text(encoding="utf-8") for file in files)
@@ -36,7 +36,7 @@ def load_migrations() -> tuple[str, ...]:
 
 @contextmanager
 def translate_errors(path: Path | str) -> Iterator[None]:
-    """Raise SQLite's errors on a file as Cortex's."""
+    """Convert SQLite errors into Cortex errors that name the database."""
     try:
         yield
     except apsw.Error as error:
@@ -44,7 +44,7 @@ def translate_errors(path: Path | str) -> Iterator[None]:
 
 
 def open_work_file(path: Path) -> Tx:
-    """Connect to an existing work file and apply the migrations that it lacks."""
+    """Connect to an existing workspace database and apply any pending migrations."""
     with ExitStack() as on_failure, translate_errors(path):
         db = connect(path, busy_timeout_ms=BUSY_TIMEOUT_MS, pages_kib=_CACHE_KIB)
         on_failure.callback(db.close)
@@ -63,23 +63,23 @@ def open_work_file(path: Path) -> Tx:
 def _list_pending(db: Tx) -> tuple[str, ...]:
     version = integer(db, "PRAGMA user_version")
     if integer(db, "PRAGMA application_id") != APPLICATION_ID and integer(db, "SELECT count(*) FROM sqlite_schema"):
-        raise Corrupt(f"{db.filename} is not a work file of Cortex", _RESTORE_HINT)
+        raise Corrupt(f"{db.filename} is not a Cortex workspace database", _RESTORE_HINT)
     if version > len(load_migrations()):
         raise Unavailable(f"{db.filename} was written by a newer Cortex (schema {version})", "upgrade cortex-memory")
     return load_migrations()[version:]
 
 
 def read_record(db: Tx, workspace_id: str) -> WorkspaceRecord:
-    """The workspace that a work file belongs to."""
+    """Return the record of the workspace that a database belongs to."""
     try:
         (row,) = db.execute(f"SELECT {', '.join(_COLUMNS)} FROM workspace")
         return msgspec.convert(dict(zip(_COLUMNS, row, strict=True), id=workspace_id), WorkspaceRecord, strict=False)
     except (ValueError, msgspec.ValidationError):
-        raise Corrupt(f"{db.filename} does not say which workspace it belongs to", _RESTORE_HINT) from None
+        raise Corrupt(f"{db.filename} has no valid workspace record", _RESTORE_HINT) from None
 
 
 def write_record(db: Tx, record: WorkspaceRecord) -> None:
-    """Replace the record of a work file. Its revision never goes back."""
+    """Replace the workspace record, keeping the stored revision."""
     with transaction(db):
         revision = integer(db, "SELECT coalesce(max(revision), 0) FROM workspace")
         db.execute("DELETE FROM workspace")
@@ -90,22 +90,22 @@ def write_record(db: Tx, record: WorkspaceRecord) -> None:
 
 
 def count_revision(tx: Tx) -> None:
-    """Note that a tree of the workspace changed."""
+    """Increment the workspace's revision after one of its trees changed."""
     tx.execute("UPDATE workspace SET revision = revision + 1")
 
 
 def has_content(db: Tx, blob: str) -> bool:
-    """Whether the content of a blob is kept."""
+    """Check whether the content of a blob is stored."""
     return bool(db.execute("SELECT 1 FROM content WHERE oid = ?", (blob,)).get)
 
 
 def keep_content(tx: Tx, blob: str, content: bytes, similar: str | None = None) -> None:
-    """Store the content of a blob, once; as its difference from a `similar` blob's base, if that saves enough."""
+    """Store a blob's content if it is new. Compress it against the base of a `similar` blob if that saves enough."""
     if has_content(tx, blob):
         return
     data, base = compress(content), None
     if candidate := tx.execute("SELECT coalesce(base, oid) FROM content WHERE oid = ?", (similar,)).get:
-        with suppress(Corrupt):  # damage to an old version must not keep new ones from being stored
+        with suppress(Corrupt):  # a corrupt old version must not prevent storing new ones
             difference = compress(content, read_content(tx, candidate) or b"")
             if len(difference) < len(data) * _DIFFERENCE_SHARE_MAX:
                 data, base = difference, candidate
@@ -113,7 +113,7 @@ def keep_content(tx: Tx, blob: str, content: bytes, similar: str | None = None) 
 
 
 def delete_contents(tx: Tx, blobs: set[str]) -> None:
-    """Delete kept contents. Others that were stored as differences from them are stored anew."""
+    """Delete stored contents, and recompress any others that used them as a compression base."""
     for blob in blobs:
         similar = None
         for (other,) in list(tx.execute("SELECT oid FROM content WHERE base = ? ORDER BY rowid DESC", (blob,))):
@@ -125,17 +125,17 @@ def delete_contents(tx: Tx, blobs: set[str]) -> None:
 
 
 def erase_contents(tx: Tx, blobs: set[str]) -> None:
-    """Delete contents for good, with all in the work file that may quote them."""
+    """Erase contents permanently, along with everything in the database that may quote them."""
     delete_contents(tx, blobs)
     listed = msgspec.json.encode(blobs).decode()
     tx.execute("UPDATE version SET omitted = 'forgotten' WHERE oid IN (SELECT value FROM json_each(?))", (listed,))
-    tx.execute("UPDATE tree SET origin_revision = NULL")  # the next fork must not count on this content
+    tx.execute("UPDATE tree SET origin_revision = NULL")  # the next fork must not rely on this content
     tx.execute("DELETE FROM command_run")  # the output of a test may quote any file
     tx.execute("DELETE FROM session_resolution WHERE text NOT NULL")
 
 
 def read_content(db: Tx, blob: str) -> bytes | None:
-    """The kept content of a blob, checked against its id; None if it is not kept. Raises Corrupt."""
+    """Return a blob's content, verified against its id, or None if it is not stored. Raises Corrupt."""
     with translate_errors(db.filename):
         row = db.execute(
             "SELECT data, (SELECT data FROM content WHERE oid = kept.base) FROM content AS kept WHERE oid = ?", (blob,)
@@ -150,5 +150,5 @@ def read_content(db: Tx, blob: str) -> bytes | None:
 
 
 def list_contents(db: Tx) -> list[str]:
-    """The blobs whose content is kept."""
+    """Return the ids of the blobs whose content is stored."""
     return [blob for (blob,) in db.execute("SELECT oid FROM content")]

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 from cortex.code.trees.git_layout import read_text, real_path
 from cortex.errors import Unavailable
 
-# Inside an environment. Each folder builds its own.
+# Cache folders inside an environment. They are not copied, because each worktree builds its own.
 ENVIRONMENT_CACHES = {".cache", ".vite", ".vite-temp", ".tmp"}
 
 _FICLONE = 0x40049409
@@ -21,10 +21,10 @@ _REWRITTEN_BYTES_MAX = 1 << 20
 _FREE_BYTES_MIN = 256 << 20
 _QUOTED_PATH = re.compile(r"""['"]((?:/|[A-Za-z]:)[^'"\n]+)""")
 _FILE_URL = re.compile(r'"file://(?:/(?=[A-Za-z]:))?([^"]+)')
-# The files in which installers write absolute paths, by the name of their folder or by their own.
+# Installers write absolute paths into the files in these folders, and into files with these names.
 _FOLDERS_WITH_PATHS = {"bin", ".bin", "Scripts", "site-packages"}
 _NAMES_WITH_PATHS = ("pyvenv.cfg", "direct_url.json", ".modules.yaml", ".pnpm-workspace-state")
-# An install writes these last.
+# An installer writes these files last, so their times show when the install finished.
 _INSTALL_RECORDS = (".package-lock.json", ".modules.yaml", ".yarn-integrity", ".yarn-state.yml", "pyvenv.cfg")
 
 
@@ -37,7 +37,7 @@ class PathMap:
         self._pattern = re.compile(rf"(?<![\w.}}-])(?:{known}/(?!/)[^\s'\":;]+)")
 
     def map_path(self, path: Path) -> Path:
-        """The counterpart of an absolute path, or the path itself. It may name a folder through a link."""
+        """Return the mapped path, or `path` itself if no folder matches. Links in `path` are resolved if needed."""
         for form in (path, real_path(path.parent) / path.name, real_path(path)):
             for old, new in self.folders.items():
                 if form.is_relative_to(old):
@@ -45,7 +45,7 @@ class PathMap:
         return path
 
     def map_text(self, text: str, accept: Callable[[Path], bool] = lambda _path: True) -> str:
-        """A text with each absolute path replaced by its counterpart, if `accept` takes that."""
+        """Replace each absolute path in `text` with its mapped path, if `accept` returns true for the mapped path."""
 
         def map_match(match: re.Match[str]) -> str:
             mapped = self.map_path(Path(match[0]))
@@ -56,7 +56,7 @@ class PathMap:
 
 
 def is_environment(folder: Path) -> bool:
-    """Whether a folder is `node_modules` or a virtual environment of Python."""
+    """Check whether a folder is `node_modules` or a Python virtual environment."""
     return os.access(folder if folder.name == "node_modules" else folder / "pyvenv.cfg", os.R_OK)
 
 
@@ -78,16 +78,16 @@ def clone_file(source: Path, destination: Path) -> None:
 
 
 def copy_file(source: Path, destination: Path) -> None:
-    """Copy a file. Raises OSError, also before the disk is full."""
+    """Copy a file. Raises OSError, also if the copy would leave the disk almost full."""
     if shutil.disk_usage(destination.parent).free < source.stat().st_size + _FREE_BYTES_MIN:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     shutil.copy2(source, destination)
 
 
 def copy_environment(source: Path, destination: Path, paths: PathMap, copy: Callable[[Path, Path], None]) -> None:
-    """Copy an environment, with its scripts, links and editable installs pointed at the new places.
+    """Copy an environment, and point its scripts, links and editable installs at the new paths.
 
-    Raises OSError and Unavailable, and then leaves nothing behind.
+    On failure, remove the partial copy and raise OSError or Unavailable.
     """
     source = real_path(source)
     paths = PathMap({**paths.folders, source: destination})
@@ -102,17 +102,20 @@ def copy_environment(source: Path, destination: Path, paths: PathMap, copy: Call
 
 
 def link_environment(source: Path, destination: Path) -> None:
-    """A folder of links, not one link: the rule `node_modules/` ignores no link, so `git add` would commit it."""
+    """Create a folder with a link to each entry of `source`.
+
+    A single link would not match the ignore rule `node_modules/`, so `git add` would commit it.
+    """
     destination.mkdir()
     for entry in source.iterdir():
-        if entry.name == ".gitignore":  # git reads no rules through a link
+        if entry.name == ".gitignore":  # git does not follow a linked .gitignore
             shutil.copy2(entry, destination)
         elif entry.name not in ENVIRONMENT_CACHES:
             (destination / entry.name).symlink_to(entry, entry.is_dir())
 
 
 def is_linked(root: Path, path: str) -> bool:
-    """Whether the environment at `path` of a worktree is a link, or links to the entries of another one."""
+    """Check whether a worktree's environment at `path` is a link, or a folder of links to another environment."""
     folder = root / path
     if not real_path(folder).is_relative_to(root):
         return True
@@ -121,7 +124,7 @@ def is_linked(root: Path, path: str) -> bool:
 
 
 def loads_code_from(environment: Path, source: Path) -> bool:
-    """Whether the project in `source` is installed in an environment."""
+    """Check whether the project in `source` is installed in an environment."""
     if environment.name == "node_modules":
         links = (real_path(one) for glob in ("*", "@*/*") for one in environment.glob(glob) if one.is_symlink())
         return any(
@@ -131,20 +134,20 @@ def loads_code_from(environment: Path, source: Path) -> bool:
 
 
 def is_installed_in(packages: Path, source: Path, environment: Path) -> bool:
-    """Whether the project in `source` is installed in one `site-packages` folder of an environment."""
+    """Check whether the project in `source` is installed in the `site-packages` folder `packages`."""
     places = map(real_path, _list_install_sources(packages))
     return any(place.is_relative_to(source) and not place.is_relative_to(environment) for place in places)
 
 
 def list_hand_edits(environment: Path) -> Iterator[Path]:
-    """The files of an environment that another install might not bring back: mostly those newer than the last one."""
+    """Yield the files that a reinstall might not restore, mainly those modified after the last install."""
     packages = _list_site_packages(environment)
     records = [environment / name for name in _INSTALL_RECORDS if (environment / name).is_file()]
     records += [
         one for folder in packages for glob in ("*.dist-info/RECORD", "_virtualenv.*") for one in folder.glob(glob)
     ]
     installed_ns = max((record.stat().st_mtime_ns for record in records), default=-1)
-    # pip checks editable requirements out in `src`, where they may have work of any age.
+    # pip checks out editable requirements in `src`, so files of any age there may contain the user's work.
     tops = (
         {environment / "src": -1, **dict.fromkeys(packages, installed_ns)} if packages else {environment: installed_ns}
     )
@@ -164,7 +167,8 @@ def _copy_folder(source: Path, destination: Path, paths: PathMap, copy: Callable
             new.symlink_to(paths.map_path(Path(os.path.normpath(source / entry.readlink()))), entry.is_dir())
         elif entry.is_dir():
             is_cache = source.name == "node_modules" and entry.name in ENVIRONMENT_CACHES
-            if not (is_cache or (has_paths and entry.name == "__pycache__")):  # compiled from files that are rewritten
+            # that bytecode would contain the old paths
+            if not (is_cache or (has_paths and entry.name == "__pycache__")):
                 _copy_folder(entry, new, paths, copy)
         elif entry.is_file():
             copy(entry, new)
@@ -182,7 +186,7 @@ def _rewrite_paths(source: Path, copy: Path, paths: PathMap) -> None:
 
 
 def _make_editable(record: Path, packages: Path, paths: PathMap) -> None:
-    """`pip install .` has put a snapshot of the original's code into the environment. Load the copy's instead."""
+    """Turn a `pip install .` of the original project into an editable install of the copy."""
     text = read_text(record)
     project = next((Path(unquote(path)) for path in _FILE_URL.findall(text)), None)
     if project is None or paths.map_path(project) == project or not project.is_dir():
@@ -193,12 +197,12 @@ def _make_editable(record: Path, packages: Path, paths: PathMap) -> None:
         installed = [row[0] for row in csv.reader(listing) if row and not row[0].startswith(("..", "/"))]
     modules, folders = [path for path in installed if path.endswith(".py")], set()
     for module in modules:
-        found = next((one for one in ("src", "lib", "python", "") if (project / one / module).is_file()), None)
-        if found is not None:
+        source_folder = next((one for one in ("src", "lib", "python", "") if (project / one / module).is_file()), None)
+        if source_folder is not None:
             (packages / module).unlink(missing_ok=True)
-            folders.add(str(paths.map_path(project / found)))
+            folders.add(str(paths.map_path(project / source_folder)))
     if not folders and modules:
-        message = f"{record.parent.name} is an installed copy of {project}, whose sources were not found"
+        message = f"cannot find the sources of {record.parent.name}, which was installed from {project}"
         raise Unavailable(message, "install the project as editable, with `pip install -e`")
     (packages / f"{record.parent.stem}.pth").write_text("".join(f"{one}\n" for one in folders), encoding="utf-8")
     shutil.copystat(record, packages / f"{record.parent.stem}.pth")
@@ -209,7 +213,7 @@ def _list_site_packages(environment: Path) -> list[Path]:
 
 
 def _list_install_sources(packages: Path) -> Iterator[Path]:
-    """The folders that path files, import hooks, links and records of local installs point at."""
+    """Yield the folders referenced by .pth files, import hooks, links and records of local installs."""
     yield from (entry for entry in packages.iterdir() if entry.is_symlink())
     for file in (*packages.glob("*.pth"), *packages.glob("*.egg-link"), *packages.glob("_*editable*.py")):
         text = read_text(file)

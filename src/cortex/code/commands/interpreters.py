@@ -1,6 +1,7 @@
-"""Keeping the import redirect in force for Python interpreters that cannot be copied, such as conda's or the system's.
+"""The import redirect for Python interpreters that cannot be copied, such as conda's or the system's.
 
-They load it through PYTHONPATH. A command that replaces the variable gets it back; one that ignores it is refused.
+These interpreters load the redirect through PYTHONPATH. If a command overwrites that variable, the redirect is added
+again. If a command makes Python ignore the variable, the command is refused.
 """
 
 import os
@@ -42,7 +43,7 @@ done
 
 
 def keep_redirect(command: str, redirect: Path) -> str:
-    """The command with the redirect in front of each value that it assigns to PYTHONPATH."""
+    """Prepend the redirect folder to each value that the command assigns to PYTHONPATH."""
     if os.name == "nt":
         return command
     return _ASSIGNMENT.sub(lambda match: f"{match[0]}{shlex.quote(str(redirect))}:", command)
@@ -58,9 +59,9 @@ def require_redirectable(command: str, originals: Iterable[Path]) -> None:
 
 
 def guard_search_path(variables: Mapping[str, str], folder: Path, originals: Iterable[Path], redirect: Path) -> str:
-    """PATH, with wrappers in front of its Python if that has the project installed.
+    """Return PATH, with wrapper scripts in front of its Python if that interpreter has the project installed.
 
-    They also reach the calls in a Makefile or script, which the command's text does not show.
+    Wrappers also cover calls from a Makefile or script, which do not appear in the command's text.
     """
     entries = variables["PATH"].split(os.pathsep)
     python = shutil.which("python", path=variables["PATH"]) or shutil.which("python3", path=variables["PATH"])

@@ -1,4 +1,4 @@
-"""Making a command that runs in a copy or in another worktree use that folder's code, and not the original's."""
+"""Isolation of a command that runs in a copy or another worktree, so that it uses only that folder's code."""
 
 import json
 import os
@@ -14,19 +14,19 @@ from cortex.code.commands import environments, import_redirect, interpreters
 from cortex.code.commands.environments import PathMap
 from cortex.code.trees.git_layout import real_path
 
-# Each makes a package manager install into an environment other than the folder's own.
+# Each of these would make a package manager install into an environment outside the folder.
 _ENVIRONMENT_VARIABLES = ("VIRTUAL_ENV", "UV_PROJECT_ENVIRONMENT")
 _REDIRECTION = re.compile(r"(>\s*\S+)")
-# What comes before `/bin/` in an absolute path, which may start with `~` or a variable.
+# Matches the part of an absolute path before `/bin/`. The path may start with `~` or a variable.
 _NAMED_ENVIRONMENT = re.compile(r"""(?<![\w.}/-])(?:~|\$\{?\w+\}?"?|/)[^\s'":;&|()]*?(?=/bin/)""")
 
 
 def isolate_command(
-    command: str, environ: Mapping[str, str], folder: Path, originals: Iterable[Path], spare: Path
+    command: str, environ: Mapping[str, str], folder: Path, originals: Iterable[Path], temp_dir: Path
 ) -> tuple[str, dict[str, str]]:
-    """The command and its variables, pointed from the `originals` to `folder`. `spare` is an empty temporary folder.
+    """Return the command and its environment variables, with paths in `originals` redirected to `folder`.
 
-    Raises OSError and Unavailable.
+    `temp_dir` must be empty. Raises OSError and Unavailable.
     """
     originals = {*originals} - {folder}
     paths = PathMap({**dict.fromkeys(originals, folder), folder: folder})
@@ -38,13 +38,13 @@ def isolate_command(
     search_path = [
         str(new)
         for number, entry in enumerate(environ["PATH"].split(os.pathsep))
-        for new in _replace_entry(Path(entry), paths, originals, spare / str(number))
+        for new in _replace_entry(Path(entry), paths, originals, temp_dir / str(number))
     ]
-    redirect = _write_redirect(paths, spare)
+    redirect = _write_redirect(paths, temp_dir)
     variables["PATH"] = os.pathsep.join(search_path)
     variables["PATH"] = interpreters.guard_search_path(variables, folder, originals, redirect)
     variables["PYTHONPATH"] = os.pathsep.join(filter(None, [str(redirect), variables.get("PYTHONPATH")]))
-    command = _replace_named_environments(command, environ, paths, originals, spare)
+    command = _replace_named_environments(command, environ, paths, originals, temp_dir)
     interpreters.require_redirectable(command, originals)
     # Files that the folder lacks, such as ignored data, are still read from the original. Output still goes there.
     parts = _REDIRECTION.split(command)
@@ -53,9 +53,9 @@ def isolate_command(
 
 
 def _replace_named_environments(
-    command: str, environ: Mapping[str, str], paths: PathMap, originals: set[Path], spare: Path
+    command: str, environ: Mapping[str, str], paths: PathMap, originals: set[Path], temp_dir: Path
 ) -> str:
-    """Point a command that names a program of a virtual environment with the project at a private copy of that."""
+    """Rewrite paths to programs in a virtual environment that has the project installed, to use a private copy."""
     copies: dict[Path, Path] = {}
 
     def replace_match(match: re.Match[str]) -> str:
@@ -68,15 +68,15 @@ def _replace_named_environments(
         if environment not in copies:
             copies[environment] = paths.map_path(Path(named))
             if copies[environment] == Path(named) or not copies[environment].exists():
-                copies[environment] = spare / f"named-{len(copies)}"
+                copies[environment] = temp_dir / f"named-{len(copies)}"
                 environments.copy_environment(environment, copies[environment], paths, environments.copy_file)
         return str(copies[environment]) + '"' * match[0].count('"')
 
     return _NAMED_ENVIRONMENT.sub(replace_match, command)
 
 
-def _replace_entry(entry: Path, paths: PathMap, originals: set[Path], spare: Path) -> Iterator[Path]:
-    """What takes the place of one folder of PATH. A folder may come to exist while the command runs."""
+def _replace_entry(entry: Path, paths: PathMap, originals: set[Path], temp_dir: Path) -> Iterator[Path]:
+    """Yield the folders that replace one entry of PATH, including any that the command may still create."""
     if not entry.is_absolute():
         yield entry
         return
@@ -87,30 +87,30 @@ def _replace_entry(entry: Path, paths: PathMap, originals: set[Path], spare: Pat
         if mapped == entry and not any(environments.loads_code_from(environment, one) for one in originals):
             yield entry
         elif mapped == entry or not mapped.exists():
-            environments.copy_environment(environment, spare, paths, environments.copy_file)
-            yield spare / entry.name
+            environments.copy_environment(environment, temp_dir, paths, environments.copy_file)
+            yield temp_dir / entry.name
     elif mapped == entry:
-        yield from _shadow_links(entry, paths, spare)
+        yield from _shadow_links(entry, paths, temp_dir)
         yield entry
 
 
-def _shadow_links(entry: Path, paths: PathMap, spare: Path) -> list[Path]:
-    """Programs that are links into an original, as `npm link` makes them, get namesakes that lead to the folder."""
+def _shadow_links(entry: Path, paths: PathMap, temp_dir: Path) -> list[Path]:
+    """Shadow programs that link into an original checkout (as after `npm link`) with scripts that run the copy."""
     links: dict[str, Path] = {}
     with suppress(OSError), os.scandir(entry) as programs:  # PATH may name folders that do not exist
         links = {program.name: real_path(Path(program)) for program in programs if program.is_symlink()}
     for name, target in links.items():
         if any(target.is_relative_to(old) and old != new for old, new in paths.folders.items()):
-            spare.mkdir(exist_ok=True)
-            # A script, since a shell would skip a dangling link and run the original.
-            (spare / name).write_text(f'#!/bin/sh\nexec {shlex.quote(str(paths.map_path(target)))} "$@"\n', "utf-8")
-            (spare / name).chmod(0o700)
-    return [spare] if spare.exists() else []
+            temp_dir.mkdir(exist_ok=True)
+            # Use a script, because a shell would skip a dangling link and run the original.
+            (temp_dir / name).write_text(f'#!/bin/sh\nexec {shlex.quote(str(paths.map_path(target)))} "$@"\n', "utf-8")
+            (temp_dir / name).chmod(0o700)
+    return [temp_dir] if temp_dir.exists() else []
 
 
-def _write_redirect(paths: PathMap, spare: Path) -> Path:
-    """For the interpreters that are not in a copied environment: those of Poetry, Hatch, conda or the system."""
-    folder = spare / "python"
+def _write_redirect(paths: PathMap, temp_dir: Path) -> Path:
+    """Install the import hook for interpreters outside a copied environment (Poetry, Hatch, conda, the system)."""
+    folder = temp_dir / "python"
     folder.mkdir()
     shutil.copyfile(import_redirect.__file__, folder / "sitecustomize.py")
     (folder / "folders.json").write_text(json.dumps(list(paths.folders.items()), default=str), encoding="utf-8")

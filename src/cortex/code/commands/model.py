@@ -8,7 +8,7 @@ RunOutcome: TypeAlias = Literal["passed", "failed", "timeout", "too_much_output"
 
 
 class WorkspaceCommand(Struct, frozen=True):
-    """A shell command that runs on request. `search_path` is the PATH that it runs with."""
+    """A stored shell command that runs on request, with `search_path` as its PATH."""
 
     name: str
     command: str
@@ -24,9 +24,10 @@ class WorkspaceCommands(Struct, frozen=True):
 
 
 class CommandRun(Struct, frozen=True, kw_only=True):
-    """One run of a command on a tree at a revision. Of a long `output`, the start and the end are kept.
+    """One run of a command on a tree at a revision.
 
-    `left_out` are files over the size cap, which a scratch copy lacks.
+    A long `output` is cut down to its start and end. `left_out` lists the files that were too large to be copied to the
+    temporary folder.
     """
 
     id: int = 0
@@ -47,6 +48,6 @@ class CommandRun(Struct, frozen=True, kw_only=True):
 
 
 class CommandRuns(Struct, frozen=True):
-    """Kept runs, the newest first."""
+    """Stored runs, newest first."""
 
     runs: list[CommandRun]

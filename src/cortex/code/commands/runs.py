@@ -1,4 +1,4 @@
-"""The commands of a workspace and their kept results. They come from the work file alone, never from a repository."""
+"""Workspace commands and their results. Commands come only from the workspace database, never a repository."""
 
 import os
 import threading
@@ -40,14 +40,13 @@ class RunPlace(NamedTuple):
     tree: str
     revision: str
     left_out: Sequence[str] = ()
-    # Worktrees other than the main one whose code must not run in place of the folder's.
+    # Other worktrees, apart from the main one, whose code must not run instead of the code in `folder`.
     originals: Sequence[Path] = ()
 
 
 def list_commands(db: Tx) -> list[WorkspaceCommand]:
-    """All commands, by name."""
-    found = db.execute("SELECT * FROM command ORDER BY name")
-    return [WorkspaceCommand(name, text, seconds, bool(remote), path) for name, text, seconds, remote, path in found]
+    rows = db.execute("SELECT * FROM command ORDER BY name")
+    return [WorkspaceCommand(name, text, seconds, bool(remote), path) for name, text, seconds, remote, path in rows]
 
 
 def save_command(db: Tx, command: WorkspaceCommand) -> None:
@@ -55,23 +54,24 @@ def save_command(db: Tx, command: WorkspaceCommand) -> None:
     with transaction(db) as tx:
         tx.execute("INSERT OR REPLACE INTO command VALUES (?, ?, ?, ?, ?)", astuple(command))
         if tx.execute("SELECT count(*) FROM command").get > COMMANDS_MAX:
-            raise TooLarge(f"a workspace has at most {COMMANDS_MAX} commands", "remove one")
+            raise TooLarge(f"too many commands: a workspace can have at most {COMMANDS_MAX}", "remove one")
 
 
 def delete_command(db: Tx, name: str) -> None:
-    """Remove a command. Its results stay."""
+    """Remove a command, but keep its results."""
     if not db.execute("DELETE FROM command WHERE name = ? RETURNING 1", (name,)).get:
         raise NotFound(f"the workspace has no command {name}", "`cortex command list` shows them")
 
 
 def get_command(db: Tx, caller: JobCaller, name: str) -> WorkspaceCommand:
-    """A command that the caller may run. Raises NotFound and Forbidden."""
+    """Return a command if the caller may run it. Raises NotFound and Forbidden."""
     command = next((command for command in list_commands(db) if command.name == name), None)
     if command is None:
         raise NotFound(f"the workspace has no command {name}", f"set it with `cortex command set {name} COMMAND`")
-    # Tests and build scripts are files of the tree: to write those and run the command is to run anything.
+    # Tests and build scripts are files in the tree, so a caller who can write them and run the command can run any
+    # code.
     if caller.folder is None and not (caller.may_register or command.allow_remote):
-        raise Forbidden(f"over the network only an admin may run {name}", "an admin can set it with --allow-remote")
+        raise Forbidden(f"only an admin may run {name} over the network", "an admin can set it with --allow-remote")
     return command
 
 
@@ -82,13 +82,13 @@ def run_command(
     place: RunPlace,
     variables: Mapping[str, str] | None = None,
 ) -> CommandRun:
-    """Run a command and keep its result. Call it without holding the workspace, so that other jobs go on."""
+    """Run a command and store its result. Call this without the workspace lock, so that other jobs can continue."""
     environ = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "CORTEX_"))}
     environ |= {"PATH": command.search_path, "WORKSPACE_ROOT": record.root, "WORKSPACE_TREE": place.tree}
     environ.update(variables or {})
     ctx.progress(0, 0, f"running {command.name}")
     if not _running.acquire(blocking=False):
-        raise Unavailable(f"{RUNNING_COMMANDS_MAX} commands are running already", "try again", retry_after_ms=5_000)
+        raise Unavailable(f"{RUNNING_COMMANDS_MAX} commands are already running", "try again", retry_after_ms=5_000)
     started_at, started = times.now(), time.monotonic()
     try:
         result = _run_isolated(ctx, Path(record.root), command, place, environ)
@@ -118,15 +118,15 @@ def _run_isolated(
     line = command.command
     with ExitStack() as stack:
         if place.folder != main:
-            spare = stack.enter_context(make_scratch_folder())
-            line, environ = isolate_command(line, environ, place.folder, [main, *place.originals], spare)
+            temp_dir = stack.enter_context(make_scratch_folder())
+            line, environ = isolate_command(line, environ, place.folder, [main, *place.originals], temp_dir)
         try:
             return run_shell(line, place.folder, environ, command.timeout_seconds, ctx.check_cancelled)
         except OSError as error:
-            raise Unavailable(f"{command.name} cannot be started in {place.folder} ({error.strerror})") from None
+            raise Unavailable(f"cannot start {command.name} in {place.folder}: {error.strerror}") from None
 
 
 def list_runs(db: Tx) -> list[CommandRun]:
-    """The kept results, the newest first."""
-    found = db.execute("SELECT id, run FROM command_run ORDER BY id DESC")
-    return [replace(msgspec.json.decode(run, type=CommandRun), id=number) for number, run in found]
+    """Return the stored runs, newest first."""
+    rows = db.execute("SELECT id, run FROM command_run ORDER BY id DESC")
+    return [replace(msgspec.json.decode(run, type=CommandRun), id=number) for number, run in rows]

@@ -14,23 +14,23 @@ from cortex.code.trees.model import EXECUTABLE, LINK, FileEntry
 from cortex.errors import TooLarge, Unavailable
 
 _PREFIX = "cortex-scratch-"
-# Longer than any command may run: such a folder was left by a killed process.
+# No command may run this long, so an older folder was left behind by a killed process.
 _ABANDONED_SECONDS = 24 * 3600
 
 
 @contextmanager
 def make_scratch_folder() -> Iterator[Path]:
-    """A private, empty folder that is removed afterwards. An OSError inside becomes Unavailable."""
+    """Create a private temporary folder and remove it on exit. An OSError in the block becomes Unavailable."""
     try:
         _remove_abandoned()
         with tempfile.TemporaryDirectory(prefix=_PREFIX, ignore_cleanup_errors=True) as folder:
             yield real_path(Path(folder))
     except OSError as error:
-        raise Unavailable(f"a temporary folder cannot be written ({error})", "free some disk space") from None
+        raise Unavailable(f"cannot write to a temporary folder: {error}", "free some disk space") from None
 
 
 def export_files(folder: Path, files: Mapping[str, FileEntry], read: Callable[[str], bytes]) -> list[str]:
-    """Fill a scratch folder, reading each file by its path. Returns those left out for being over the size cap."""
+    """Write `files` into a temporary folder, and return the paths that were skipped as too large."""
     left_out = []
     for path, entry in files.items():
         targets.check_path(path)
@@ -51,6 +51,6 @@ def export_files(folder: Path, files: Mapping[str, FileEntry], read: Callable[[s
 
 def _remove_abandoned() -> None:
     for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
-        with suppress(OSError):  # it is another user's, or gone
+        with suppress(OSError):  # the folder belongs to another user, or is already gone
             if time.time() - folder.lstat().st_mtime > _ABANDONED_SECONDS:
                 shutil.rmtree(folder)

@@ -1,4 +1,4 @@
-"""Running one shell command within limits on time and output, and ending what it started."""
+"""Running a shell command with limits on time and output, and killing its child processes afterwards."""
 
 import os
 import signal
@@ -19,12 +19,13 @@ KEPT_END_BYTES = 48 << 10
 
 _POLL_SECONDS = 0.05
 _DRAIN_SECONDS = 5
-# Standard input is a pipe that nobody writes to. It closes if Cortex is killed, and that ends the process group.
+# Standard input is a pipe that is never written to. If Cortex is killed, the pipe closes and this script kills the
+# process group.
 _SUPERVISOR = 'exec 3<&0 </dev/null; (read _ <&3; kill -9 0) >/dev/null 2>&1 & exec /bin/sh -c "$1" 3<&-'
 
 
 class ShellResult(NamedTuple):
-    """How a command ended. It has no exit code if it was stopped."""
+    """The result of a shell command. `exit_code` is None if the command was killed at a limit."""
 
     outcome: RunOutcome
     exit_code: int | None
@@ -32,31 +33,31 @@ class ShellResult(NamedTuple):
 
 
 class _OutputReader(threading.Thread):
-    """Drains a pipe and keeps the start and the end of what comes."""
+    """A thread that drains a pipe and keeps only the start and the end of the output."""
 
     def __init__(self, handle: int) -> None:
         super().__init__(name="cortex-command-output", daemon=True)
         self.size = 0
         self._pipe = os.dup(handle)
-        self._kept = bytearray()
+        self._buffer = bytearray()
 
     def run(self) -> None:
         while self.size <= OUTPUT_BYTES_MAX and (chunk := os.read(self._pipe, 1 << 16)):
             self.size += len(chunk)
-            self._kept += chunk
-            del self._kept[KEPT_START_BYTES:-KEPT_END_BYTES]
+            self._buffer += chunk
+            del self._buffer[KEPT_START_BYTES:-KEPT_END_BYTES]
         os.close(self._pipe)
 
     def read_text(self) -> str:
-        kept = bytes(self._kept)
-        gap = f"\n[{self.size - len(kept):,} bytes left out]\n" if self.size > len(kept) else ""
-        return (kept[:KEPT_START_BYTES] + gap.encode() + kept[KEPT_START_BYTES:]).decode("utf-8", "replace")
+        output = bytes(self._buffer)
+        gap = f"\n[{self.size - len(output):,} bytes left out]\n" if self.size > len(output) else ""
+        return (output[:KEPT_START_BYTES] + gap.encode() + output[KEPT_START_BYTES:]).decode("utf-8", "replace")
 
 
 def run_shell(
     command: str, folder: Path, environ: Mapping[str, str], seconds: float, check_cancelled: Callable[[], None]
 ) -> ShellResult:
-    """Run a command with its two outputs joined. Raises OSError if it cannot be started."""
+    """Run a command and capture stdout and stderr together. Raises OSError if it cannot be started."""
     deadline = time.monotonic() + seconds
     is_windows = os.name == "nt"
     # The command is a shell line by design: only the local user or an admin can set it.
@@ -89,7 +90,7 @@ def run_shell(
 
 
 def _kill_group(pid: int) -> None:
-    with suppress(OSError):  # all have ended
+    with suppress(OSError):  # the processes have already exited
         if sys.platform == "win32":
             subprocess.run(["taskkill", "/F", "/T", "/PID", str(pid)], capture_output=True, check=False)  # noqa: S603, S607
         else:

@@ -1,1 +1,1 @@
-"""Writing a tree to a folder or a branch, all or nothing, and running the commands of a workspace."""
+"""Writing a tree atomically to a folder or a branch, and running the commands of a workspace."""

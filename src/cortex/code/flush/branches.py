@@ -21,7 +21,7 @@ _OPTIONS = {
     "core.sparseCheckout": "false",
     "core.splitIndex": "false",
     "core.ignoreStat": "false",
-    # Modes then come from the index, so the scratch folder needs neither links nor executable bits.
+    # Take modes from git's index, so that the temporary folder needs no links or executable bits.
     "core.fileMode": "false",
     "core.symlinks": "false",
     "i18n.commitEncoding": "UTF-8",
@@ -31,11 +31,11 @@ _PENDING_BRANCH_FILES = ("rebase-merge/head-name", "rebase-apply/head-name", "BI
 
 
 def read_branch(git: Git, branch: str) -> str | None:
-    """The commit of a branch; None if it does not exist. Raises Invalid for a name that no branch can have."""
+    """Return a branch's commit, or None if the branch does not exist. Raises Invalid for an unusable name."""
     reference = f"refs/heads/{branch}"
     is_plain = branch.isprintable() and not branch.startswith(("-", "refs/")) and branch not in {"HEAD", "@"}
     if not is_plain or git.run("check-ref-format", "--normalize", reference).strip() != reference:
-        raise Invalid(f"{branch!r} is not a valid name for a branch")
+        raise Invalid(f"invalid branch name {branch!r}")
     top = f"refs/heads/{branch.partition('/')[0]}"
     for line in git.run("for-each-ref", "--format=%(refname) %(objectname) %(symref)", top).split("\n")[:-1]:
         name, commit, alias = line.split(" ")
@@ -68,9 +68,9 @@ def create_commit(
     authors: Sequence[str],
     message: str,
 ) -> str:
-    """Commit the first parent's files with the changes, on no branch yet. Further authors become co-authors.
+    """Commit `changes` on top of the first parent, without moving any branch. Extra authors become co-authors.
 
-    If there is one parent and nothing differs from it, that parent is returned.
+    If there is only one parent and nothing changes, return that parent.
     """
     targets.check_paths(changes)
     config = git.read_config()
@@ -92,10 +92,10 @@ def create_commit(
 
 
 def move_branch(git: Git, branch: str, expected: str | None, commit: str) -> None:
-    """Point a branch at a commit if it is still at `expected`, where None means absent. Raises SyncConflict.
+    """Move a branch to `commit` if it is still at `expected` (None for a new branch). Raises SyncConflict.
 
-    Call it last in the transaction that records the move. A crash then leaves at worst a moved branch without that
-    record, and a second attempt finds nothing to change.
+    Call this last in the transaction that records the move. At worst, a crash then leaves a moved branch without the
+    record, and a retry finds nothing to change.
     """
     refuse_checked_out(git, branch)
     arguments = ("update-ref", "--no-deref", "-m", "cortex", f"refs/heads/{branch}", commit, expected or "")
@@ -103,14 +103,14 @@ def move_branch(git: Git, branch: str, expected: str | None, commit: str) -> Non
         git.run(*config_arguments(_OPTIONS), *arguments, writing={})
     except Unavailable:
         if read_branch(git, branch) != expected:
-            raise SyncConflict(f"the branch {branch} moved meanwhile; nothing was written", "try again") from None
+            raise SyncConflict(f"the branch {branch} moved during the write; nothing was written", "try again") from None
         raise
 
 
 def _write_tree(
     git: Git, scratch: Path, start: str, changes: Sequence[PathChange], read_blob: ReadBlob, config: dict[str, str]
 ) -> str:
-    """Add the files through an index of their own, so that git converts line ends as `git add` would."""
+    """Write a git tree through a temporary index, so that git converts line endings as `git add` would."""
     worktree = scratch / "files"
     worktree.mkdir()
     variables = {
@@ -142,14 +142,14 @@ def _write_tree(
 
 
 def _format_entry(change: PathChange) -> str:
-    """A line for `--index-info`. The old blob is named because git keeps CRLF in a file that was committed with it."""
+    """Format a line for `--index-info`. It names the old blob, so that git keeps CRLF in a file committed with it."""
     entry = change.old or change.new
     assert entry is not None
     return f"{change.new.mode if change.new else 0:o} {entry.blob}\t{change.path}"
 
 
 def _refuse_overlaps(entries: Sequence[str], changes: Sequence[PathChange]) -> None:
-    """Git would silently drop a submodule, file or folder that is in the way of a new file."""
+    """Raise if a submodule, file or folder is in the way of a new file, because git would silently drop it."""
     modes = {entry.partition("\t")[2]: int(entry[:6], 8) for entry in entries}
     for change in changes:
         if SUBMODULE in map(modes.get, (change.path, *paths.ancestors(change.path))):
@@ -160,6 +160,6 @@ def _refuse_overlaps(entries: Sequence[str], changes: Sequence[PathChange]) -> N
 
 
 def _make_identity(agent: str) -> tuple[str, str]:
-    """A name that git accepts, and an address in a domain that cannot exist."""
+    """Return a name that git accepts, and an email address in the reserved `.invalid` domain."""
     name = " ".join(re.sub(r"[<>\x00-\x1f]", " ", agent).split()).strip(" .,:;\"'\\") or "agent"
     return name, re.sub(r"[^\w.+-]+", "-", name) + "@cortex.invalid"

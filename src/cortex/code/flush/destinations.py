@@ -1,4 +1,4 @@
-"""Where a flush writes to: a worktree of the workspace, any other folder, or a branch."""
+"""The targets of a flush: a worktree of the workspace, any other folder, or a branch."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Container, Sequence
@@ -35,7 +35,7 @@ from cortex.errors import Conflict, Forbidden, Invalid, NotFound, OutOfScope, To
 
 
 class FlushOrder(NamedTuple):
-    """What to write and for whom. `agreed` are the paths at which the target then has the tree's version."""
+    """The changes to write and their authors. `agreed` lists the paths that match the source after the write."""
 
     changes: Sequence[PathChange]
     agreed: Collection[str]
@@ -46,10 +46,10 @@ class FlushOrder(NamedTuple):
 
 
 class Destination(ABC):
-    """The target of a flush as one job sees it. `name` is its folder or reference, `tree` what it holds."""
+    """The target of a flush. `name` is its folder or git reference, and `tree` is its content."""
 
     branch: str | None = None
-    # The snapshot in which `write` kept files that nothing else has.
+    # The snapshot in which `write` saved replaced files that have no other copy.
     snapshot: str | None = None
 
     def __init__(self, workspace: Workspace, source: FlushSource, name: str, tree: Tree) -> None:
@@ -58,32 +58,31 @@ class Destination(ABC):
         self.marks = FlushMarks.for_session(row.id, session.id, name) if session else FlushMarks(row.id, name)
 
     def list_inherited(self) -> set[str]:
-        """Paths at which the target may lack what the source began with."""
+        """Return the paths that were in the source's base but may be missing from the target."""
         return set()
 
     def read(self, path: str) -> bytes:
-        """The content of a file of the target."""
         return self.tree.read(path)
 
     @abstractmethod
     def find_entry(self, path: str) -> FileEntry | None:
-        """What the target has at a path."""
+        """Return the target's entry at a path, or None if it has none."""
 
     @abstractmethod
     def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
-        """Whether the target's entry is still what it was when the source began."""
+        """Check whether the target's entry is unchanged since the source was forked."""
 
     @abstractmethod
     def find_obstacle(self, path: str, deleted: Container[str]) -> str | None:
-        """A file of the target above or below a new file."""
+        """Return a file of the target that is in the way of a new file at `path`, or None."""
 
     @abstractmethod
     def check(self, order: FlushOrder) -> None:
-        """Raise what would refuse the write, such as a lock."""
+        """Raise an error if the write would be refused, for example because of a lock."""
 
     @abstractmethod
     def write(self, order: FlushOrder) -> str | None:
-        """Write all changes and their marks, or none. Returns the commit of a branch."""
+        """Write all changes and their flush marks atomically. Return the new commit if the target is a branch."""
 
     def _make_batch(self, order: FlushOrder) -> WriteBatch:
         tree = self.source.content
@@ -105,7 +104,7 @@ class Destination(ABC):
 
 
 class _Folder(Destination):
-    """The disk is asked directly, since a file that git ignores must not be overwritten either."""
+    """A target on disk. It reads the disk directly, because files that git ignores must not be overwritten either."""
 
     @cached_property
     def root(self) -> Path:
@@ -122,7 +121,7 @@ class _Folder(Destination):
 
 
 class WorktreeDestination(_Folder):
-    """A worktree gets the source's changes. What they replace is kept as a version."""
+    """A worktree, which receives the source's changes. Replaced content is saved as a version."""
 
     def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
         is_listed = entry == self.tree.files.get(path)
@@ -148,7 +147,7 @@ class WorktreeDestination(_Folder):
 
 
 class ExportDestination(_Folder):
-    """A folder that is no tree of the workspace gets every file of the source."""
+    """A folder outside the workspace's trees, which receives every file of the source."""
 
     def list_inherited(self) -> set[str]:
         return set(self.source.base.files)
@@ -156,7 +155,7 @@ class ExportDestination(_Folder):
     def read(self, path: str) -> bytes:
         _, content = targets.read_file(self.root, path, self.workspace.trees.algorithm)
         if content is None:
-            raise TooLarge(f"{path} in {self.root} is over the size cap")
+            raise TooLarge(f"{path} in {self.root} exceeds the file size limit")
         return content
 
     def is_untouched(self, path: str, entry: FileEntry | None) -> bool:
@@ -164,25 +163,28 @@ class ExportDestination(_Folder):
 
     def check(self, order: FlushOrder) -> None:
         super().check(order)
-        self._open_unkept(order)
+        self._collect_unsaved_files(order)
 
     def write(self, order: FlushOrder) -> None:
-        if (unkept := self._open_unkept(order)).files:
-            self.snapshot = f"replaced-{unkept.revision}"
+        if (unsaved := self._collect_unsaved_files(order)).files:
+            self.snapshot = f"replaced-{unsaved.revision}"
             if not rows.find_tree(self.workspace.work_db, self.snapshot):
-                self.workspace.store.fork_tree(unkept, self.snapshot, order.actor, "snapshot")
+                self.workspace.store.fork_tree(unsaved, self.snapshot, order.actor, "snapshot")
         record = partial(self._save_marks, order=order, result=self.source.content)
         disk.write_files(self.workspace, self.root, order.changes, self._make_reader(order), record)
 
-    def _open_unkept(self, order: FlushOrder) -> Tree:
-        """The replaced files whose content neither git nor Cortex has. Raises Conflict for one that cannot be kept."""
+    def _collect_unsaved_files(self, order: FlushOrder) -> Tree:
+        """Return a tree of the files to be replaced that neither git nor Cortex has a copy of.
+
+        Raises Conflict if one of them cannot be saved.
+        """
         read_blob = self.workspace.trees.read_blob
         entries = {each.path: each.old for each in order.changes if each.old and read_blob(each.old.blob) is None}
         for path in entries:
             _, content = targets.read_file(self.root, path, self.workspace.trees.algorithm)
             if content is None or is_secret_file(path, content):
                 reason = OMISSION_TEXTS["too_large" if content is None else "secret"]
-                message = f"cannot replace {self.root / path}: its content cannot be kept ({reason})"
+                message = f"cannot replace {self.root / path}: its content cannot be saved ({reason})"
                 raise Conflict(message, "move it away first")
         by_blob = {entry.blob: path for path, entry in entries.items()}
         tree = Tree("replaced", self.name, "virtual", lambda blob: self.read(by_blob[blob]))
@@ -191,7 +193,7 @@ class ExportDestination(_Folder):
 
 
 class BranchDestination(Destination):
-    """A branch gets one commit with what the source has beyond its base commit, where a new branch starts."""
+    """A branch, which receives the source's changes as one commit. A new branch starts at the source's base commit."""
 
     branch: str
 
@@ -205,10 +207,10 @@ class BranchDestination(Destination):
         super().__init__(workspace, source, f"refs/heads/{branch}", tree)
 
     def list_inherited(self) -> set[str]:
-        """What was uncommitted at the fork, apart from what only seems so in a sparse or converted checkout."""
+        """Return the paths that were uncommitted at the fork, except false ones from a sparse or converted checkout."""
         base = self.source.base.files
         differing = {change.path for change in compare_files(self._start.files, base)}
-        # A fork lists a secrets file if its content is kept under another name.
+        # A fork can list a secrets file if the same content is stored under another name.
         differing -= {path for path in differing if path in base and is_secret_file(path)}
         if not differing:
             return differing
@@ -250,16 +252,18 @@ class BranchDestination(Destination):
 
 
 def open_destination(ctx: JobContext, workspace: Workspace, source: FlushSource, job: FlushJob[Any]) -> Destination:
-    """The target that a job names; by default the worktree that the source came from."""
+    """Open the target that a job names. The default is the worktree that the source was forked from."""
     if job.branch and job.to:
-        raise Invalid("a flush has one target", "give a folder or a branch")
+        raise Invalid("cannot flush to both a folder and a branch", "specify only one of them")
     if job.branch:
         return BranchDestination(workspace, source, job.branch)
     root = _find_folder(ctx, workspace, job.to) if job.to else _find_origin(workspace, source)
     if root is None:
-        raise NotFound(f"{source.name} has ended, or its origin is gone or on another branch", "name the target")
+        raise NotFound(
+            f"no default target: {source.name} has ended, or its origin is gone or on another branch", "specify a folder or a branch"
+        )
     if root == source.tree.root:
-        raise Invalid(f"{root} is the folder of the session itself", "give another folder or a branch")
+        raise Invalid(f"cannot flush a session to its own folder {root}", "specify another folder or a branch")
     if str(root) not in {worktree.root for worktree in workspace.worktrees()}:
         _check_export(ctx, workspace, root)
         return ExportDestination(workspace, source, str(root), source.content)
@@ -279,16 +283,16 @@ def _find_folder(ctx: JobContext, workspace: Workspace, name: str) -> Path:
         assert root is not None
         return root
     if Path(name).name == name or (workspace.trees.git and workspace.trees.git.find_commit(f"refs/heads/{name}")):
-        raise NotFound(f"there is no worktree {name}", f"write ./{name} for a folder, or give it as the branch")
+        raise NotFound(f"there is no worktree {name}", f"write ./{name} for a folder, or pass the name as a branch")
     return expand_folder(name, Path(ctx.caller.folder or workspace.record.root))
 
 
 def _check_export(ctx: JobContext, workspace: Workspace, root: Path) -> None:
     if not ctx.caller.may_register:
-        raise Forbidden("only an admin may flush to a folder that is no worktree", "name a worktree or a branch")
+        raise Forbidden("only an admin may flush to a folder outside the worktrees", "name a worktree or a branch")
     targets.check_path(root.relative_to(root.anchor).as_posix())
     if root.exists() and not root.is_dir():
-        raise Invalid(f"{root} is a file", "give a folder")
+        raise Invalid(f"{root} is a file", "specify a folder")
     reserved = (real_path(ctx.settings.folder), *(workspace.trees.git_folders or ()))
     others = registry.list_workspaces(ctx.settings.folder).workspaces
     if any(map(root.is_relative_to, reserved)) or any(map(locate_root(root).belongs_to, others)):

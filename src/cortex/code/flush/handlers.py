@@ -1,4 +1,4 @@
-"""Previewing and running flushes, and the jobs about commands."""
+"""Job handlers for flushes and workspace commands."""
 
 import os
 from collections.abc import Callable
@@ -65,7 +65,7 @@ def unset_command(ctx: JobContext, job: jobs.UnsetCommand) -> WorkspaceCommands:
 
 
 def list_commands(ctx: JobContext, job: jobs.ListCommands) -> WorkspaceCommands:
-    """Secrets in commands are masked for callers who may not read secrets files."""
+    """List the commands, with secrets masked for callers who may not read secrets files."""
     with open_workspace(ctx, job) as workspace:
         stored = runs.list_commands(workspace.work_db)
     if not ctx.caller.may_read_secrets:
@@ -88,8 +88,8 @@ def run_command(ctx: JobContext, job: jobs.RunCommand) -> CommandRun:
 
 def list_runs(ctx: JobContext, job: jobs.ListCommandRuns) -> CommandRuns:
     with open_workspace(ctx, job) as workspace:
-        kept = runs.list_runs(workspace.work_db)
-    matches = [run for run in kept if job.name in {None, run.name} and job.id in {None, run.id}]
+        stored_runs = runs.list_runs(workspace.work_db)
+    matches = [run for run in stored_runs if job.name in {None, run.name} and job.id in {None, run.id}]
     if job.id and not matches:
         raise NotFound(f"there is no run {job.id}", f"the last {runs.KEPT_RUNS_MAX} are kept")
     return CommandRuns(matches[: job.limit])
@@ -97,7 +97,7 @@ def list_runs(ctx: JobContext, job: jobs.ListCommandRuns) -> CommandRuns:
 
 def _require_admin(ctx: JobContext) -> None:
     if not ctx.caller.may_register:
-        raise Forbidden("a command can reach the whole machine", "use an admin key that is not limited to projects")
+        raise Forbidden("only an admin may change workspace commands", "use an admin key that is not limited to projects")
 
 
 def _preview(plan: FlushPlan, order: FlushOrder) -> FlushReport:
@@ -109,7 +109,7 @@ def _preview(plan: FlushPlan, order: FlushOrder) -> FlushReport:
 
 
 def _approve(ctx: JobContext, plan: FlushPlan, job: jobs.RunFlush) -> FlushOrder:
-    """The order for a plan that nothing refuses."""
+    """Return the write order for a plan. Raises if the plan has conflicts, is outdated or is blocked."""
     if plan.conflicts:
         names = name_some([conflict.path for conflict in plan.conflicts])
         raise SyncConflict(
@@ -124,7 +124,7 @@ def _approve(ctx: JobContext, plan: FlushPlan, job: jobs.RunFlush) -> FlushOrder
 
 
 def _run_checks(ctx: JobContext, place: JobTarget, job: jobs.RunFlush) -> list[CommandRun]:
-    """Run the commands in order, in one copy of what the target would become, until one fails."""
+    """Run the check commands in order on a temporary copy of the flush result. Stop at the first failure."""
     checks = []
     with make_scratch_folder() as folder:
         with open_plan(ctx, place, job) as plan:
@@ -157,7 +157,7 @@ def _export_result(plan: FlushPlan, folder: Path) -> RunPlace:
 
 
 def _fill_scratch(workspace: Workspace, folder: Path, tree: Tree, read: Callable[[str], bytes]) -> list[str]:
-    """Copy a tree, with the main worktree's local settings and environments. Returns the files left out."""
+    """Copy a tree to `folder` with the main worktree's local settings and environments. Return the skipped files."""
     left_out, git = export_files(folder, tree.files, read), workspace.trees.git
     if git and workspace.tree().root:
         fill_scratch_folder(find_local_files(git), folder)

@@ -1,4 +1,4 @@
-"""The requests about flushes and commands."""
+"""Requests for flushes and workspace commands."""
 
 from typing import Annotated, ClassVar, Literal
 
@@ -29,31 +29,33 @@ class FlushJob(TreeJob[R], frozen=True, kw_only=True):
     """A job about a tree and the target that it is flushed to."""
 
     tree: Annotated[TreeField, Meta(description="The virtual tree or session.")] | None = None
-    to: Annotated[TreeField, Meta(description="A worktree or folder; the tree's origin unless given.")] | None = None
+    to: Annotated[TreeField, Meta(description="Target worktree or folder (default: the tree's origin).")] | None = None
     branch: Annotated[TreeField, Meta(description="Commit to this branch instead; it may be new.")] | None = None
-    lock_tokens: Annotated[list[LockToken], Meta(max_length=100, description="Tokens of your locks there.")] = []
+    lock_tokens: Annotated[
+        list[LockToken], Meta(max_length=100, description="Tokens of your locks on the target.")
+    ] = []
 
 
 class PreviewFlush(FlushJob[FlushReport], frozen=True, kw_only=True):
-    """Show what flushing a virtual tree or session would write, and what conflicts."""
+    """Show the changes and conflicts of a flush without writing."""
 
 
 class RunFlush(FlushJob[FlushReport], frozen=True, kw_only=True):
     """Write a virtual tree or session to a folder or branch, all or nothing.
 
-    It is refused where the target has changed the same files.
+    The flush is refused if the target has changed the same files.
     """
 
     writes: ClassVar[bool] = True
     free_text: ClassVar[tuple[str, ...]] = ("message", "branch")
 
-    message: Annotated[_Text, Meta(description="Message of the commit on a branch.")] | None = None
+    message: Annotated[_Text, Meta(description="Commit message, when flushing to a branch.")] | None = None
     checks: Annotated[
         tuple[_CommandName, ...], Meta(max_length=10, description="Commands that must pass on the result first.")
     ] = ()
-    expected_plan: Annotated[_Text, Meta(description="Refuse unless the plan is still this previewed one.")] | None = (
-        None
-    )
+    expected_plan: (
+        Annotated[_Text, Meta(description="Fail unless the plan still has this digest from a preview.")] | None
+    ) = None
     dry_run: Annotated[bool, Meta(description="Show the plan and run the checks, but write nothing.")] = False
 
 
@@ -62,9 +64,9 @@ class ResolveFlush(FlushJob[ResolvedFlush], frozen=True, kw_only=True):
 
     writes: ClassVar[bool] = True
 
-    path: Annotated[_Text, Meta(description="A file or folder, from the root; all conflicts unless given.")] = "."
+    path: Annotated[_Text, Meta(description="File or folder, relative to the root (default: all conflicts).")] = "."
     use: Annotated[
-        Literal["merge", "tree", "target"], Meta(description="Merge both versions, or keep that of one side.")
+        Literal["merge", "tree", "target"], Meta(description="Merge both versions, or keep the tree's or the target's.")
     ] = "merge"
 
 
@@ -75,13 +77,13 @@ class SetCommand(WorkspaceJob[WorkspaceCommands], frozen=True, kw_only=True):
     free_text: ClassVar[tuple[str, ...]] = ("name", "command")
 
     name: _CommandName
-    command: Annotated[_Text, Meta(description="What the shell runs in the root of a tree.")]
-    timeout_seconds: Annotated[int, Meta(ge=1, le=TIMEOUT_SECONDS_MAX, description="Seconds that it may take.")] = 600
+    command: Annotated[_Text, Meta(description="Shell command to run in the root of a tree.")]
+    timeout_seconds: Annotated[int, Meta(ge=1, le=TIMEOUT_SECONDS_MAX, description="Time limit in seconds.")] = 600
     allow_remote: Annotated[
-        bool, Meta(description="Let keys with the scope write run it, and so any code that they write to a tree.")
+        bool, Meta(description="Let API keys with write scope run it, which lets them run any code.")
     ] = False
-    search_path: Annotated[_Text, Meta(description="Its PATH; the current one unless given.")] | None = None
-    allow_secret: Annotated[bool, Meta(description="Store it even if it holds what looks like a secret.")] = False
+    search_path: Annotated[_Text, Meta(description="PATH for the command (default: the current PATH).")] | None = None
+    allow_secret: Annotated[bool, Meta(description="Store it even if it seems to contain a secret.")] = False
 
 
 class UnsetCommand(WorkspaceJob[WorkspaceCommands], frozen=True, kw_only=True):
@@ -97,9 +99,9 @@ class ListCommands(WorkspaceJob[WorkspaceCommands], frozen=True, kw_only=True):
 
 
 class RunCommand(TreeJob[CommandRun], frozen=True, kw_only=True):
-    """Run a command of the workspace, such as its tests, and keep the result.
+    """Run a workspace command, such as the tests, and store the result.
 
-    A virtual tree or a revision is copied to a temporary folder for it.
+    A virtual tree or a revision is first copied to a temporary folder.
     """
 
     writes: ClassVar[bool] = True
@@ -108,8 +110,8 @@ class RunCommand(TreeJob[CommandRun], frozen=True, kw_only=True):
 
 
 class ListCommandRuns(WorkspaceJob[CommandRuns], frozen=True, kw_only=True):
-    """Show the kept results of commands, the newest first."""
+    """Show the stored results of commands, newest first."""
 
     name: _CommandName | None = None
     id: Annotated[int, Meta(ge=1, le=2**53, description="Only the run with this number.")] | None = None
-    limit: Annotated[int, Meta(ge=1, le=100, description="Most runs to show.")] = 5
+    limit: Annotated[int, Meta(ge=1, le=100, description="Maximum number of runs to show.")] = 5

@@ -10,7 +10,7 @@ FileAction: TypeAlias = Literal["added", "changed", "deleted"]
 
 
 class FlushedFile(Struct, frozen=True):
-    """What a flush does to a file of its target."""
+    """A file that a flush adds, changes or deletes in its target."""
 
     path: str
     change: FileAction
@@ -26,9 +26,9 @@ class FlushConflict(Struct, frozen=True):
 class FlushReport(Struct, frozen=True, kw_only=True):
     """The plan of a flush to a `folder` or a `branch`, and whether it was carried out.
 
-    `plan` is a digest of the changes. `blocked` says what refuses the flush apart from conflicts, such as a lock.
-    `secrets` are changed secrets files that git does not track, which are left out. `uncommitted` are the files of
-    a commit that hold work which was uncommitted when the tree was made.
+    `plan` is a digest of the changes. `blocked` is any reason other than conflicts that prevents the flush, such as a
+    lock. `secrets` lists changed, untracked secrets files, which are skipped. `uncommitted` lists the files in the
+    commit that include work that was uncommitted when the tree was created.
     """
 
     tree: str
@@ -39,16 +39,16 @@ class FlushReport(Struct, frozen=True, kw_only=True):
     conflicts: list[FlushConflict]
     authors: list[str]
     secrets: list[str] = []
-    # Those that the session set to another commit, which is not flushed.
+    # Submodules that the session moved to another commit. Such a change is not flushed.
     submodules: list[str] = []
-    # Files that the session removed from git but not from disk, which is not flushed.
+    # Files that the session removed from git but not from disk. Such a removal is not flushed.
     untracked: list[str] = []
     uncommitted: list[str] = []
     blocked: str | None = None
     checks: list[CommandRun] = []
     flushed: bool = False
     commit: str | None = None
-    # Holds the files that were replaced in a folder that is no worktree, if nothing else has their content.
+    # The snapshot of replaced files that had no other copy. Only for a target folder that is not a worktree.
     snapshot: str | None = None
 
     @property
@@ -57,7 +57,7 @@ class FlushReport(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """The command also fails if it leaves a change out."""
+        """Return 1 if the flush failed or skipped a change."""
         return int(not self.ok or bool(self.secrets or self.submodules or self.untracked))
 
 

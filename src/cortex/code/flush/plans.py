@@ -1,4 +1,4 @@
-"""What a flush would write: for each path the tree's version, nothing, or a conflict."""
+"""Flush planning, which decides for each path whether to write it, skip it or report a conflict."""
 
 import hashlib
 from collections.abc import Iterator
@@ -22,7 +22,7 @@ from cortex.errors import Unavailable
 
 
 class FlushPlan:
-    """`diverged` are the changes that would overwrite a change of the target; each is among the `conflicts`."""
+    """The changes and conflicts of a flush. `diverged` lists the conflicts that would overwrite the target's edits."""
 
     def __init__(self, target: Destination) -> None:
         self.target, self.source, self.workspace = target, target.source, target.workspace
@@ -41,21 +41,19 @@ class FlushPlan:
 
     @property
     def digest(self) -> str:
-        """Equal for two plans that replace the same versions by the same versions."""
+        """A hash of the target's name and of the old and new version of each changed file."""
         return hashlib.blake2b(msgspec.json.encode([self.target.name, self.changes]), digest_size=8).hexdigest()
 
     def find_ancestor(self, path: str) -> FileEntry | None:
-        """The last version of a path that both sides had."""
+        """Return the last version of a path that both sides had."""
         return self._marks[path].in_tree if path in self._marks else self.source.base.files.get(path)
 
     def make_order(self, actor: str, job: FlushJob[Any]) -> FlushOrder:
-        """The plan as the target takes it."""
         changed = {change.path: self.find_ancestor(change.path) for change in self.changes}
         authors = self.source.list_authors(self.workspace.work_db, changed) or [self.source.owner or actor]
         return FlushOrder(self.changes, [*changed, *self._agreed], actor, job.lock_tokens, authors)
 
     def make_report(self, order: FlushOrder) -> FlushReport:
-        """The plan as answers show it."""
         uncommitted = self._inherited - self._marks.keys() if self.target.branch else set()
         return FlushReport(
             tree=self.source.name,
@@ -113,7 +111,7 @@ class FlushPlan:
 
 @contextmanager
 def open_plan(ctx: JobContext, place: JobTarget, job: FlushJob[Any]) -> Iterator[FlushPlan]:
-    """The plan for a job, with its workspace held."""
+    """Lock the workspace and yield the plan for a job."""
 
     def make_plan() -> FlushPlan:
         source = open_source(workspace, place)
@@ -123,7 +121,7 @@ def open_plan(ctx: JobContext, place: JobTarget, job: FlushJob[Any]) -> Iterator
         try:
             yield workspace.retry(make_plan)
         except OSError as error:
-            raise Unavailable(f"a file cannot be read or written ({error})", "nothing was flushed") from None
+            raise Unavailable(f"cannot read or write a file: {error}", "nothing was flushed") from None
 
 
 def _name_change(old: FileEntry | None, new: FileEntry | None) -> FileAction:

@@ -1,4 +1,4 @@
-"""Resolving a conflict: the tree gets the version that is wanted, and the target's version counts as seen."""
+"""Resolution of flush conflicts: the chosen version goes into the tree, and the target's is marked as seen."""
 
 import posixpath
 from contextlib import closing, suppress
@@ -20,7 +20,7 @@ from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden, MergeFailed, NotFound, TooLarge
 
-_CHOOSE_HINT = "use `tree` (after editing it there, if need be) or `target` for this file"
+_CHOOSE_HINT = "choose `tree` (edit the file there first if needed) or `target` for this file"
 
 
 def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
@@ -48,14 +48,14 @@ def resolve_flush(ctx: JobContext, job: ResolveFlush) -> ResolvedFlush:
 
 
 def _refuse_hidden(plan: FlushPlan, change: PathChange) -> None:
-    """A resolution copies, quotes or replaces the target's file, so the caller must be allowed to read that."""
+    """Raise Forbidden for a secrets file or an ignored file, since a resolution would reveal or replace its content."""
     if change.old and (change.path not in plan.target.tree.files or _is_secret(plan, change.path)):
         message = f"{change.path} is a secrets file or an ignored file in the target"
-        raise Forbidden(message, "over the network, only an admin of all projects resolves those")
+        raise Forbidden(message, "over the network, only an admin of all projects may resolve such files")
 
 
 def _is_secret(plan: FlushPlan, path: str) -> bool:
-    with suppress(TooLarge):  # then its name decides
+    with suppress(TooLarge):  # for a large file, judge by the name alone
         return is_secret_file(path, plan.target.read(path))
     return is_secret_file(path)
 
@@ -69,10 +69,10 @@ def _copy(plan: FlushPlan, change: PathChange) -> FileWrite:
 def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> FileWrite:
     path, ancestor, tree = change.path, plan.find_ancestor(change.path), plan.source.tree
     if change.old is None or change.new is None or LINK in {change.old.mode, change.new.mode}:
-        raise MergeFailed(f"{path} is deleted or a link on one side", _CHOOSE_HINT)
+        raise MergeFailed(f"cannot merge {path}: one side deleted it or has a link there", _CHOOSE_HINT)
     base = tree.read_blob(ancestor.blob) if ancestor else b""
     if base is None:
-        raise MergeFailed(f"the version of {path} that both sides began with is not kept", _CHOOSE_HINT)
+        raise MergeFailed(f"cannot merge {path}: the common base version is not stored", _CHOOSE_HINT)
     merge = merger.merge(MergeOrder(path=path, base=base, ours=plan.target.read(path), theirs=tree.read(path)))
     if merge is None:
         raise MergeFailed(f"merging {path} takes too much time or memory", _CHOOSE_HINT)

@@ -1,4 +1,4 @@
-"""The tree that a flush writes, and who wrote it."""
+"""The source of a flush: the tree to write, and its authors."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ from cortex.errors import Conflict, Invalid, OutOfScope, VersionConflict
 
 
 class FlushSource(NamedTuple):
-    """A refreshed tree and the base that its changes count from. `origin` names the tree that it was made from."""
+    """A refreshed tree and the base that it is compared with. `origin` names the tree that it was forked from."""
 
     name: str
     tree: Tree
@@ -44,11 +44,11 @@ class FlushSource(NamedTuple):
     submodules: Sequence[str] = ()
     untracked: Sequence[str] = ()
     added_to_git: Sequence[str] = ()
-    # Changes that may not be meant, each with the reason. They are conflicts even if the target is unchanged.
+    # Changes that may be unintended, each with a reason. They count as conflicts even if the target is unchanged.
     doubts: Mapping[str, str] = {}
 
     def list_authors(self, db: Tx, ancestors: Mapping[str, FileEntry | None]) -> list[str]:
-        """The agents that wrote these files since they had these entries: first the one that wrote most of them."""
+        """Return the agents that edited these files after the `ancestors` versions, ordered by number of files."""
         pending, written = dict(ancestors), set()
         for version in rows.list_versions(db, self.row.id, ""):
             if version.path not in pending or version.cause in {FOLLOW_CAUSE, "resolve"}:
@@ -67,11 +67,11 @@ class FlushSource(NamedTuple):
         ours = sides.build_side(base, target, sides.list_changes(workspace, base, target))
         if stale := list_stale_reads(workspace, self.session, Three(base, ours, self.content)):
             message = f"the target changed {name_some(stale)}, which {self.name} read"
-            raise VersionConflict(message, "update the session and read that again")
+            raise VersionConflict(message, "update the session and read those files again")
 
 
 def open_source(workspace: Workspace, place: JobTarget) -> FlushSource:
-    """A session, virtual tree or snapshot as the source of a flush. Raises Invalid for other trees."""
+    """Open a session, virtual tree or snapshot as the source of a flush. Raises Invalid for other trees."""
     session = find_session(workspace.work_db, place.tree_name or "")
     if session and session.name == place.tree_name and not rows.find_tree(workspace.work_db, session.name):
         return _open_session(workspace, session)  # its folder may be gone
@@ -87,7 +87,7 @@ def open_source(workspace: Workspace, place: JobTarget) -> FlushSource:
 
 
 def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
-    """A session that has ended has no origin, but its work can still be flushed to a target that is named."""
+    """Open a session as a source. An ended session has no origin, but can be flushed to an explicit target."""
     if not session.ended_at:
         session_guards.require_running(session)
     base, tree, target = trees = sides.open_sides(workspace, session)
@@ -97,8 +97,8 @@ def _open_session(workspace: Workspace, session: CodeSession) -> FlushSource:
     changes = selected.carried + selected.unreadable
     if session.state != "merged":
         _refuse_markers(workspace, session, trees, changes)
-    doubts = _list_doubts(workspace, session, trees, changes)
-    base = _drop_unkept(workspace, base, {change.path for change in changes})
+    doubts = _list_suspect_changes(workspace, session, trees, changes)
+    base = _drop_uncommitted_secrets(workspace, base, {change.path for change in changes})
     if outside := [change.path for change in changes if not session_guards.may_write(session, change.path)]:
         raise OutOfScope(f"the session {session.name} may not write {name_some(outside)}", "undo that in its folder")
     row = workspace.store.find_row(tree)
@@ -128,11 +128,11 @@ def _refuse_markers(
     if decisions.open:
         raise Conflict(
             f"cannot flush: there are unresolved conflict markers in {name_some([one.path for one in decisions.open])}",
-            f"remove them; if they are meant, `cortex session preview {session.name}` shows how to accept them",
+            f"remove them; if they are intended, `cortex session preview {session.name}` shows how to accept them",
         )
 
 
-def _list_doubts(
+def _list_suspect_changes(
     workspace: Workspace, session: CodeSession, trees: sides.SessionSides, changes: list[PathChange]
 ) -> dict[str, str]:
     discarded = sides.list_discarded(workspace, trees.base, trees.tree, changes) if session.folder else []
@@ -141,8 +141,8 @@ def _list_doubts(
     return doubts | dict.fromkeys(discarded, "the session dropped uncommitted work that it began with")
 
 
-def _drop_unkept(workspace: Workspace, base: Tree, changed: set[str]) -> Tree:
-    """The base without the uncommitted secrets that the session left alone, which no branch or export should get."""
+def _drop_uncommitted_secrets(workspace: Workspace, base: Tree, changed: set[str]) -> Tree:
+    """Return the base without uncommitted secrets that the session did not change. No branch or export may get them."""
     committed, dropped = workspace.trees.open_commit(base.head.commit), DraftTree(base)
     uncommitted = (change.path for change in compare_files(committed.files, base.files) if change.new)
     dropped.take_files(
@@ -152,7 +152,7 @@ def _drop_unkept(workspace: Workspace, base: Tree, changed: set[str]) -> Tree:
 
 
 def _find_first_fork(db: Tx, row: StoredTree) -> StoredTree:
-    """The changes of a fork of a fork count from where the first one began."""
+    """Follow a chain of forks back to the first one, whose base all their changes are compared with."""
     while (parent := rows.find_tree(db, row.origin or "")) and parent.kind != "disk" and parent.id < row.id:
         row = parent
     return row

@@ -1,6 +1,7 @@
-"""The journal file of a workspace, and ending the write that it describes.
+"""The write journal of a workspace, and recovery of interrupted writes.
 
-The journal lies beside the work file, so no backup contains it. It is written and removed under the scan lock.
+The journal is a file next to the workspace database, so no backup contains it. It is written and removed under the scan
+lock.
 """
 
 import os
@@ -20,20 +21,21 @@ from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 
 JOURNAL_NAME = "write.journal"
-# Exists from the first rename until the write is settled. It tells a deleted staging folder from a finished one.
+# This file exists from the first rename until the write is finished or undone. It lets recovery distinguish a staging
+# folder that was deleted by accident from one that was cleaned up.
 _APPLYING_NAME = "write.applying"
 
 
 @contextmanager
 def lock_folders(folder: Path, db: Tx, progress: Progress = silent) -> Iterator[None]:
-    """Hold the scan lock of a workspace. Under it, none of its folders is partly written."""
+    """Hold a workspace's scan lock. While it is held, no folder of the workspace is partly written."""
     with hold_lock(folder / "scan.lock", progress):
         settle_journal(folder, db)
         yield
 
 
 def recover_write(folder: Path, db: Tx) -> None:
-    """Finish or undo the write of a killed process, or wait for that of a living one."""
+    """Finish or undo the write of a killed process. If the writer is still running, wait for it."""
     if (folder / JOURNAL_NAME).exists():
         with lock_folders(folder, db):
             pass
@@ -41,7 +43,7 @@ def recover_write(folder: Path, db: Tx) -> None:
 
 def save_journal(folder: Path, write: StagedWrite) -> None:
     """Record a write before it touches the target. Raises OSError."""
-    (folder / _APPLYING_NAME).unlink(missing_ok=True)  # left if the user deleted a journal
+    (folder / _APPLYING_NAME).unlink(missing_ok=True)  # left behind if the user deleted a journal
     with (folder / JOURNAL_NAME).open("xb") as file:
         file.write(msgspec.json.encode(write))
         file.flush()
@@ -55,7 +57,7 @@ def mark_applying(folder: Path) -> None:
 
 
 def mark_committed(tx: Tx, write: StagedWrite) -> None:
-    """Make the write count if and only if this transaction commits."""
+    """Record the write's id, so that the write takes effect if and only if this transaction commits."""
     tx.execute("UPDATE committed_write SET id = ?", (write.id,))
 
 
@@ -77,16 +79,16 @@ def settle_journal(folder: Path, db: Tx) -> None:
         journal.unlink()
     except OSError as error:
         raise Unavailable(
-            f"an interrupted write cannot be finished or undone ({error})",
-            f"mend that and try again, or delete {journal} to leave the files as they are",
+            f"cannot finish or undo an interrupted write: {error}",
+            f"fix that and try again, or delete {journal} to leave the files as they are",
         ) from None
 
 
 def _load_write(journal: Path, db: Tx) -> StagedWrite | None:
-    """The write, if it has left anything on disk."""
+    """Return the journal's write, or None if it left nothing on disk."""
     try:
         write = msgspec.json.decode(journal.read_bytes(), type=StagedWrite)
-    except msgspec.DecodeError:  # cut short, so the write never began
+    except msgspec.DecodeError:  # the journal is truncated, so the write never began
         return None
     moved = msgspec.structs.replace(write, root=db.execute("SELECT root FROM workspace").get)
     if staged := next((candidate for candidate in (write, moved) if candidate.staging.exists()), None):

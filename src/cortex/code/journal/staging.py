@@ -1,4 +1,4 @@
-"""The steps on disk of a change of many files. `undo` and `clean_up` may be interrupted and repeated at any point."""
+"""The disk operations of an atomic multi-file write. `undo` and `clean_up` are safe to interrupt and repeat."""
 
 import logging
 import os
@@ -26,7 +26,7 @@ _UNDO_MARKER = "undoable"
 
 
 class _Step(NamedTuple):
-    """One change, with the places of its file and of the old and new version in the staging folder."""
+    """One change, with the path of its target file and of the old and new versions in the staging folder."""
 
     change: PathChange
     target: Path
@@ -51,7 +51,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
 
     @property
     def is_undoable(self) -> bool:
-        """Whether the staging folder has what `undo` needs."""
+        """True if the staging folder contains everything that `undo` needs."""
         return (self.staging / _UNDO_MARKER).exists()
 
     def stage(self, read_blob: ReadBlob, permissions: Mapping[str, int]) -> None:
@@ -64,8 +64,8 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
                 _write_durably(new, content, change.new.mode, replaced, permissions.get(change.path))
         self._mark_undoable()
 
-    def rebuild_staging(self, read_kept: ReadBlob) -> None:
-        """Stage the old versions of what was written, after the staging folder was lost, as to `git clean -x`."""
+    def rebuild_staging(self, read_stored: ReadBlob) -> None:
+        """Recreate a deleted staging folder (as after `git clean -x`) from the stored old versions of the files."""
         self.clean_up()
         self._make_staging()
         lost = []
@@ -73,7 +73,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
             path, old = step.change.path, step.change.old
             if old is None or targets.read_file(Path(self.root), path, self.algorithm)[0] != step.change.new:
                 continue
-            if (content := read_kept(old.blob)) is None:
+            if (content := read_stored(old.blob)) is None:
                 lost.append(path)
             else:
                 _write_durably(step.old, content, old.mode, None, self.old_permissions.get(path))
@@ -84,7 +84,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
     def apply(self) -> None:
         """Move the new versions in and the old ones out. Raises SyncConflict if another program interferes."""
         steps = list(self._list_steps())
-        stamps = [_stamp(step.target) for step in steps]
+        stamps = [_read_stamp(step.target) for step in steps]
         if unexpected := targets.list_unexpected(Path(self.root), self.changes, self.algorithm):
             raise make_sync_conflict(self.root, unexpected)
         for step in steps:
@@ -93,13 +93,13 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
             except (FileExistsError, FileNotFoundError):
                 raise make_sync_conflict(self.root, [step.change.path]) from None
         self._sync_folders()
-        # An edit since the check above has moved to the staging folder with its file, and `undo` brings it back.
+        # If a file was edited after the check above, the edit is now in the staging folder, and `undo` restores it.
         for step, stamp in zip(steps, stamps, strict=True):
-            if step.change.old and _stamp(step.old) != stamp:
+            if step.change.old and _read_stamp(step.old) != stamp:
                 raise make_sync_conflict(self.root, [step.change.path])
 
     def undo(self) -> None:
-        """Bring the old versions back, except where a file was changed again since."""
+        """Restore the old versions, except for files that were changed again after the write."""
         if not self.is_undoable:
             return
         steps = list(self._list_steps())
@@ -108,7 +108,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
                 _uninstall(step)
         self._remove_empty(self.new_folders)
         for step in reversed(steps):
-            # A replaced file that is missing although its new version went in was deleted by the user.
+            # If a file is missing although its new version was moved in, the user deleted it, so leave it deleted.
             if read_status(step.old) and (step.change.new is None or read_status(step.new)):
                 self._restore(step)
         self._sync_folders()
@@ -119,7 +119,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
         self._remove_empty([folder for path in deleted for folder in paths.ancestors(path) if folder])
 
     def clean_up(self) -> None:
-        """Remove the staging folder. The marker goes first: nothing is undone from a part of the old versions."""
+        """Remove the staging folder. Delete the marker first, so that `undo` never sees a partial folder."""
         if is_folder(self.staging):
             (self.staging / _UNDO_MARKER).unlink(missing_ok=True)
             shutil.rmtree(self.staging)
@@ -153,12 +153,12 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
             _link_or_move(step.new, step.target)
 
     def _make_parents(self, path: str) -> None:
-        """Raises FileExistsError where a link or file stands in place of a folder."""
+        """Create the missing parent folders. Raises FileExistsError if a link or file is in the way."""
         for folder in list_missing_folders(Path(self.root), path):
             Path(self.root, folder).mkdir()
 
     def _is_installed(self, step: _Step) -> bool:
-        if step.change.new is None or _stamp(step.new) not in {None, _stamp(step.target)}:
+        if step.change.new is None or _read_stamp(step.new) not in {None, _read_stamp(step.target)}:
             return False
         current, _ = targets.read_file(Path(self.root), step.change.path, self.algorithm)
         if current and current.blob == step.change.new.blob:
@@ -168,14 +168,14 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
         return False
 
     def _restore(self, step: _Step) -> None:
-        with suppress(FileExistsError):  # the user has put a file where its folder was
+        with suppress(FileExistsError):  # the user replaced its parent folder with a file
             self._make_parents(step.change.path)
             if read_status(step.target) is None:
                 step.old.rename(step.target)
 
     def _remove_empty(self, folders: list[str]) -> None:
         for folder in sorted(set(folders), reverse=True):
-            with suppress(OSError):  # it is not empty, or gone
+            with suppress(OSError):  # the folder is not empty, or is already gone
                 if not list_missing_folders(Path(self.root), folder):
                     Path(self.root, folder).rmdir()
 
@@ -187,17 +187,16 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
 
 
 def make_sync_conflict(root: Path | str, changed: list[str]) -> SyncConflict:
-    """The error for files that are not what a write expected."""
-    message = f"{name_some(changed)} in {root} changed meanwhile or is in the way; nothing was written"
-    return SyncConflict(message, "look at it, then try again")
+    message = f"{name_some(changed)} in {root} changed during the write or is in the way; nothing was written"
+    return SyncConflict(message, "check those paths, then try again")
 
 
 def read_new_content(change: PathChange, read_blob: ReadBlob) -> bytes:
-    """The content that a change writes. Raises NotFound and Invalid."""
+    """Return the content that a change writes. Raises NotFound and Invalid."""
     assert change.new is not None
     content = read_blob(change.new.blob)
     if content is None:
-        raise NotFound(f"the content of {quote_path(change.path)} is not kept", "nothing was written")
+        raise NotFound(f"the content of {quote_path(change.path)} is not stored", "nothing was written")
     if change.new.mode == LINK and (not content or b"\0" in content):
         raise Invalid(f"the target of the link {quote_path(change.path)} is empty or has a NUL")
     return content
@@ -221,7 +220,7 @@ def _write_durably(
 
 
 def _inherit_access(handle: int, replaced: os.stat_result, *, executable: bool) -> None:
-    """A private file stays private, and keeps its owner as far as this user may give files away."""
+    """Copy the permissions of the replaced file, and its owner if this user is allowed to set it."""
     bits = replaced.st_mode & 0o777
     if executable != bool(bits & stat.S_IXUSR):
         bits = bits | (bits & 0o444) >> 2 if executable else bits & 0o666
@@ -232,7 +231,7 @@ def _inherit_access(handle: int, replaced: os.stat_result, *, executable: bool) 
 
 
 def _link_or_move(source: Path, target: Path) -> None:
-    """Give a file a second name, or move it where there are no hard links. Never overwrites."""
+    """Create a hard link, or move the file if hard links are unsupported. Never overwrite the target."""
     try:
         os.link(source, target, follow_symlinks=False)
     except (OSError, NotImplementedError):  # some file systems have no hard links
@@ -251,7 +250,7 @@ def _uninstall(step: _Step) -> None:
         step.target.rename(step.new)
 
 
-def _stamp(path: Path) -> tuple[int, ...] | None:
-    """The stat data that an edit changes and a rename does not."""
+def _read_stamp(path: Path) -> tuple[int, ...] | None:
+    """Return the stat fields that an edit changes and a rename does not."""
     status = read_status(path)
     return (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode) if status else None

@@ -1,4 +1,4 @@
-"""Which paths may be written, and what a folder holds at them. No link is ever followed."""
+"""Validation and inspection of the paths that a write changes. Links are never followed."""
 
 import os
 import re
@@ -12,7 +12,7 @@ from cortex.errors import Invalid, OutOfScope
 
 NAME_BYTES_MAX = 255
 
-_JUNCTION = 1 << 29  # the bit of a Windows reparse tag that says "stands for another path"
+_JUNCTION = 1 << 29  # the "name surrogate" bit of a Windows reparse tag
 # Every spelling that some file system reads as `.git`. HFS+ skips the invisible characters.
 _GIT_NAME = re.compile(r"(\.git|git~1)[. ]*(:.*)?", re.IGNORECASE | re.DOTALL)
 _INVISIBLE = re.compile("[\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]")
@@ -21,10 +21,10 @@ _INVISIBLE = re.compile("[\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]")
 def check_path(path: str) -> None:
     """Raise OutOfScope or Invalid unless this is a normalised path inside a tree and outside `.git`."""
     if re.search("[\0\ud800-\udfff]", path):
-        raise Invalid(f"the path {path!a} has a NUL or is not UTF-8")
+        raise Invalid(f"invalid path {path!a}: it contains a NUL or is not UTF-8")
     for name in re.split(r"[/\\]", path):
         if name in {"", ".", ".."} or (os.name == "nt" and ":" in name):
-            raise OutOfScope(f"{path!r} is not a path inside the tree", "give it relative to the root")
+            raise OutOfScope(f"{path!r} is not a path inside the tree", "use a path relative to the root")
         if _GIT_NAME.fullmatch(_INVISIBLE.sub("", name)) or name.lower().startswith(paths.STAGING_PREFIX):
             raise OutOfScope(f"{quote_path(path)} is reserved for git or Cortex", "choose another path")
         if len(name.encode()) > NAME_BYTES_MAX:
@@ -32,17 +32,17 @@ def check_path(path: str) -> None:
 
 
 def check_paths(changes: Sequence[PathChange]) -> None:
-    """Check each path, and that no new file lies below another."""
+    """Check each path, and that no new file is also used as the folder of another."""
     assert len({change.path for change in changes}) == len(changes), "one change per path"
     written = {change.path for change in changes if change.new}
     for change in changes:
         check_path(change.path)
         if change.new and paths.is_below(change.path, written):
-            raise Invalid(f"{quote_path(change.path)} lies below a file")
+            raise Invalid(f"cannot write {quote_path(change.path)}: one of its parent folders is a file")
 
 
 def read_status(path: Path) -> os.stat_result | None:
-    """The stat data of a file, folder or link; None if there is none."""
+    """Return the result of `lstat`, or None if the path does not exist."""
     try:
         return path.lstat()
     except (FileNotFoundError, NotADirectoryError):
@@ -50,19 +50,19 @@ def read_status(path: Path) -> os.stat_result | None:
 
 
 def is_folder(path: Path) -> bool:
-    """Whether this is a folder, and not a link or Windows junction to one."""
+    """Check whether a path is a real folder, and not a link or Windows junction to one."""
     status = read_status(path)
     return status is not None and stat.S_ISDIR(status.st_mode) and not getattr(status, "st_reparse_tag", 0) & _JUNCTION
 
 
 def list_missing_folders(root: Path, path: str) -> list[str]:
-    """The ancestors of a path, outermost first, from the first one that is not a folder on disk."""
+    """Return a path's ancestors, outermost first, starting at the first one that is not a folder on disk."""
     folders = list(paths.ancestors(path))[-2::-1]
     return next((folders[depth:] for depth, folder in enumerate(folders) if not is_folder(root / folder)), [])
 
 
 def read_file(root: Path, path: str, algorithm: str) -> tuple[FileEntry | None, bytes | None]:
-    """The entry and content of a file or link, even an ignored one. A file over the size cap has no content."""
+    """Return the entry and content of a file or link, even an ignored one. The content is None if it is too large."""
     status = None if list_missing_folders(root, path) else read_status(root / path)
     if status is None or (mode := blobs.file_mode(status)) is None:
         return None, None
@@ -72,14 +72,14 @@ def read_file(root: Path, path: str, algorithm: str) -> tuple[FileEntry | None, 
 
 
 def find_obstacle(root: Path, path: str, deleted: Container[str]) -> str | None:
-    """What would still be in the way of a new file after the `deleted` files are gone."""
+    """Return a path that would still be in the way of a new file after the `deleted` files are gone, or None."""
     if missing := list_missing_folders(root, path):
         return missing[0] if read_status(root / missing[0]) and missing[0] not in deleted else None
     return next((file for file in walk_files(root, path) if file not in deleted), None)
 
 
 def walk_files(root: Path, path: str) -> Iterator[str]:
-    """Everything but folders at and below a path."""
+    """Yield every path at or below `path` that is not a folder."""
     pending = [path]
     while pending:
         if is_folder(root / (current := pending.pop())):
@@ -89,9 +89,9 @@ def walk_files(root: Path, path: str) -> Iterator[str]:
 
 
 def list_unexpected(root: Path, changes: Collection[PathChange], algorithm: str) -> list[str]:
-    """The paths at which the folder does not hold what the changes expect."""
+    """Return the paths whose state on disk differs from the old state that `changes` expect."""
     deleted = {change.path for change in changes if change.new is None}
-    # Where names ignore case, the new name of a file that only changes its case seems to be taken.
+    # On a case-insensitive file system, a file renamed only in case would appear to block its own new name.
     folded = {path.casefold() for path in deleted}
     deleted |= {change.path for change in changes if change.path.casefold() in folded}
     unexpected = []

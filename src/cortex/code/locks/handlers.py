@@ -23,7 +23,7 @@ from cortex.code.workspaces.session_rows import find_by_folder, find_by_tree, fi
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Forbidden, Invalid, LockConflict, NotFound, TimedOut, Unavailable
 
-# Fewer than a process has threads for jobs, so that the release they wait for can get through.
+# This is less than the number of job threads, so that a thread is always free to run the release.
 WAITERS_MAX = 16
 
 _POLL_SECONDS = 0.1
@@ -31,7 +31,7 @@ _waiters = threading.BoundedSemaphore(WAITERS_MAX)
 
 
 def take_lock(ctx: JobContext, job: TakeLock) -> TakenLock:
-    """The workspace is held for each attempt, and never while waiting."""
+    """Take a lock, waiting if requested. The workspace is locked during each attempt, but never while waiting."""
     place, deadline = find_target(ctx, job), time.monotonic() + job.wait_seconds
     with use_workspace(ctx, place.record) as workspace:
         target = _find_lock_target(ctx, workspace, place, job.target)
@@ -41,7 +41,7 @@ def take_lock(ctx: JobContext, job: TakeLock) -> TakenLock:
         if not job.wait_seconds or job.token:
             raise
     if not _waiters.acquire(blocking=False):
-        raise Unavailable(f"{WAITERS_MAX} callers wait for locks already", "try again", retry_after_ms=1_000)
+        raise Unavailable(f"{WAITERS_MAX} callers are already waiting for locks", "try again", retry_after_ms=1_000)
     try:
         return _wait_for_lock(ctx, job, place, target, deadline)
     finally:
@@ -51,9 +51,9 @@ def take_lock(ctx: JobContext, job: TakeLock) -> TakenLock:
 def release_lock(ctx: JobContext, job: ReleaseLock) -> ReleasedLocks:
     place = find_target(ctx, job)
     if job.all == bool(job.target or job.token) or (job.all and job.force):
-        raise Invalid("name the lock by its target or token, or release all of your own")
+        raise Invalid("specify either a lock's target or token, or all of your own locks (without force)")
     if job.force and not ctx.caller.may_register:
-        raise Forbidden("only an admin may release the lock of another", "wait until it expires")
+        raise Forbidden("only an admin may release another agent's lock", "wait until it expires")
     with use_workspace(ctx, place.record) as workspace:
         holder = LockHolder(ctx.caller.actor, workspace.tree(place.tree_name, place.root).id)
         target = _find_lock_target(ctx, workspace, place, job.target) if job.target else None
@@ -67,8 +67,8 @@ def list_locks(ctx: JobContext, job: ListLocks) -> LockList:
     place = find_target(ctx, job)
     with use_workspace(ctx, place.record) as workspace:
         target = _find_lock_target(ctx, workspace, place, job.target) if job.target else LockTarget("")
-        held = leases.list_leases(workspace.work_db)
-    return LockList([lease.show() for lease in held if lease.target.overlaps(target)])
+        active_leases = leases.list_leases(workspace.work_db)
+    return LockList([lease.show() for lease in active_leases if lease.target.overlaps(target)])
 
 
 def _wait_for_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarget, deadline: float) -> TakenLock:
@@ -102,7 +102,7 @@ def _try_lock(ctx: JobContext, job: TakeLock, place: JobTarget, target: LockTarg
 
 
 def _find_session_of_lease(workspace: Workspace, lease: Lease) -> CodeSession | None:
-    """The open session in which a lock was taken. Its token can renew it from any tree."""
+    """Return the open session in which a lock was taken. The lock's token can renew it from any other tree."""
     db, tree_id = workspace.work_db, lease.holder.tree_id
     if tree_id.startswith("virtual/"):
         session = find_session(db, lease.tree_name)
@@ -113,17 +113,19 @@ def _find_session_of_lease(workspace: Workspace, lease: Lease) -> CodeSession | 
 
 
 def _limit_to_session(session: CodeSession | None) -> int:
-    """The seconds that a lock may last without outliving its session. Raises if that is over."""
+    """Return the longest TTL, in seconds, that does not outlive the session. Raises if the session has ended."""
     if session is None:
         return TTL_SECONDS_MAX
     require_running(session)
     return max(1, (times.micros(session.expires_at) - times.micros(times.now())) // 1_000_000)
 
 
-def _select_released(held: list[Lease], job: ReleaseLock, target: LockTarget | None, holder: LockHolder) -> list[Lease]:
+def _select_released(
+    active_leases: list[Lease], job: ReleaseLock, target: LockTarget | None, holder: LockHolder
+) -> list[Lease]:
     if job.all:
-        return [lease for lease in held if lease.holder == holder]
-    named = [lease for lease in held if target in {None, lease.target} and job.token in {None, lease.token}]
+        return [lease for lease in active_leases if lease.holder == holder]
+    named = [lease for lease in active_leases if target in {None, lease.target} and job.token in {None, lease.token}]
     if not named:
         raise NotFound(f"there is no lock {job.token or f'on {target}'}", "it may have expired; see `cortex lock list`")
     if job.force:
@@ -136,12 +138,12 @@ def _select_released(held: list[Lease], job: ReleaseLock, target: LockTarget | N
 
 
 def _find_lock_target(ctx: JobContext, workspace: Workspace, place: JobTarget, name: str) -> LockTarget:
-    """An existing path; else a unit; else a path that is yet to be made. Only units need the index."""
+    """Resolve a name as an existing path, then as a symbol, then as a new path. Only symbols need the index."""
     tree = workspace.tree(place.tree_name, place.root)
     workspace.refresh(tree, ctx.progress)
     path = tree.locate(name, place.folder)
     candidates = [path] if ".." in name.split("/") else [path, tree.locate(name)]
-    # A locked file or unit may have been deleted or renamed since.
+    # A locked file or symbol may have been deleted or renamed after it was locked.
     locked = {str(lease.target): lease.target for lease in leases.list_leases(workspace.work_db)}
     for candidate in candidates:
         if candidate in locked:
@@ -152,7 +154,7 @@ def _find_lock_target(ctx: JobContext, workspace: Workspace, place: JobTarget, n
         try:
             return workspace.retry(partial(_find_unit, ctx, workspace, tree, place.folder, name))
         except NotFound as miss:
-            if ":" in path or "." not in name:  # more likely a misspelt unit than a new file
+            if ":" in path or "." not in name:  # more likely a misspelt symbol than a new file
                 raise NotFound(miss.message, f"{miss.hint} (write a new path as ./NAME)") from None
     return LockTarget(path)
 
@@ -160,13 +162,13 @@ def _find_lock_target(ctx: JobContext, workspace: Workspace, place: JobTarget, n
 def _find_unit(ctx: JobContext, workspace: Workspace, tree: Tree, folder: str, name: str) -> LockTarget:
     opened = OpenedTree(workspace, workspace.view(tree, ctx.progress), folder)
     inquiry = Inquiry(opened, time.monotonic() + ctx.settings.deadline_ms / 1000, ctx.check_cancelled)
-    found = {
+    matches = {
         LockTarget(unit.path, inquiry.get_unit(unit).qualified_name if unit.ordinal else "")
         for unit in find_units(inquiry, name)
     }
-    if len(found) > 1:
-        raise Invalid(f"{name} may mean {name_some(sorted(map(str, found)))}", "give one of them")
-    return found.pop()
+    if len(matches) > 1:
+        raise Invalid(f"{name} is ambiguous: it matches {name_some(sorted(map(str, matches)))}", "specify one of them")
+    return matches.pop()
 
 
 HANDLERS = (take_lock, release_lock, list_locks)

@@ -1,4 +1,4 @@
-"""The requests about locks, and their results. Clients import this module, so it imports nothing heavy."""
+"""Requests and results for locks. Clients import this module, so it imports nothing heavy."""
 
 from typing import Annotated, ClassVar, Literal, TypeAlias
 
@@ -14,14 +14,14 @@ WAIT_SECONDS_MAX = 600
 LockMode: TypeAlias = Literal["exclusive", "shared"]
 
 _Target = Annotated[
-    str, Meta(min_length=1, max_length=4096, description="A file, a folder, or a unit as `name` or `path:name`.")
+    str, Meta(min_length=1, max_length=4096, description="A file, a folder, or a symbol as `name` or `path:name`.")
 ]
 LockToken = Annotated[int, Meta(ge=1, le=2**53)]
 _NAME_CHARS_MAX = 200
 
 
 class HeldLock(Struct, frozen=True, kw_only=True):
-    """A lock of an agent that works in `tree`. Each new lock has a higher `token` than all before it."""
+    """A lock held by an agent that works in `tree`. Each new lock has a higher `token` than all earlier ones."""
 
     token: int
     target: str
@@ -35,14 +35,14 @@ class HeldLock(Struct, frozen=True, kw_only=True):
     seconds_left: int
 
     def describe(self) -> str:
-        """Who holds what and why, on one line that stays the same while the lock is held."""
+        """Describe the holder, target and reason in one line that stays the same while the lock is held."""
         agent, tree, target = (label(name, _NAME_CHARS_MAX) for name in (self.agent, self.tree, self.target))
         kind = "a shared" if self.mode == "shared" else "an exclusive"
         return f"{agent} in {tree} holds {kind} lock on {target}" + (f" ({quote(self.reason)})" if self.reason else "")
 
 
 class TakenLock(HeldLock, frozen=True, kw_only=True):
-    """`renewed` means that the caller held it already."""
+    """A lock that was just taken. `renewed` is true if the caller already held it."""
 
     renewed: bool
 
@@ -54,13 +54,13 @@ class LockList(Struct, frozen=True):
 
 
 class ReleasedLocks(Struct, frozen=True):
-    """The locks that a release ended."""
+    """The locks that were released."""
 
     released: list[HeldLock]
 
 
 class TakeLock(TreeJob[TakenLock], frozen=True, kw_only=True):
-    """Lock a file, folder or unit in all trees of the workspace, or renew your lock.
+    """Lock a file, folder or symbol in all trees of the workspace, or renew your lock.
 
     Writes through Cortex must then carry the token. Agents that edit with other tools are warned, not stopped.
     """
@@ -69,12 +69,13 @@ class TakeLock(TreeJob[TakenLock], frozen=True, kw_only=True):
     free_text: ClassVar[tuple[str, ...]] = ("reason",)
 
     target: _Target
-    shared: Annotated[bool, Meta(description="Let others take shared locks there too.")] = False
+    shared: Annotated[bool, Meta(description="Let others take shared locks on it too.")] = False
     ttl_seconds: (
-        Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds until it expires; at first 600.")] | None
+        Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds until it expires (600 for a new lock).")]
+        | None
     ) = None
-    wait_seconds: Annotated[float, Meta(ge=0, le=WAIT_SECONDS_MAX, description="Seconds to wait for it.")] = 0
-    reason: Annotated[str, Meta(max_length=200, description="What it is for; others are shown this.")] = ""
+    wait_seconds: Annotated[float, Meta(ge=0, le=WAIT_SECONDS_MAX, description="Seconds to wait for the lock.")] = 0
+    reason: Annotated[str, Meta(max_length=200, description="Purpose of the lock, shown to others.")] = ""
     token: Annotated[LockToken, Meta(description="Renew the lock with this token, and fail if it was lost.")] | None = (
         None
     )
@@ -88,7 +89,7 @@ class ReleaseLock(TreeJob[ReleasedLocks], frozen=True, kw_only=True):
     target: _Target | None = None
     token: Annotated[LockToken, Meta(description="The token of the lock.")] | None = None
     all: Annotated[bool, Meta(description="Release all your locks in the tree.")] = False
-    force: Annotated[bool, Meta(description="Release it even if another holds it; for admins.")] = False
+    force: Annotated[bool, Meta(description="Release it even if another agent holds it (admins only).")] = False
 
 
 class ListLocks(TreeJob[LockList], frozen=True, kw_only=True):

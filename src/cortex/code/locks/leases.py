@@ -1,4 +1,4 @@
-"""The leases of a workspace in its work file, and which of them exclude each other."""
+"""Storage of leases in the workspace database, and the rules for conflicts between them."""
 
 import math
 import time
@@ -17,21 +17,21 @@ LEASES_MAX = 5_000
 
 
 class ClockReading(NamedTuple):
-    """The seconds since the machine started and since the epoch. `boot` names that start, where the system does."""
+    """The uptime and wall time in seconds. `boot` is the boot id, or empty if the system has none."""
 
     boot: str
     uptime: float
     wall_time: float
 
     def seconds_since(self, earlier: "ClockReading") -> float:
-        """The wall clock counts only across a restart, and then for no less than the uptime."""
+        """Return the elapsed time by uptime. Across a reboot, use the wall clock, but at least the new uptime."""
         if self.boot == earlier.boot and self.uptime >= earlier.uptime:
             return self.uptime - earlier.uptime
         return max(self.uptime, self.wall_time - earlier.wall_time)
 
 
 def read_clock() -> ClockReading:
-    """Now. Unlike `time.monotonic` on Linux and macOS, these clocks go on while the machine sleeps."""
+    """Read clocks that keep running while the machine sleeps, unlike `time.monotonic` on Linux and macOS."""
     clock = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
     return ClockReading(_read_boot_id(), time.monotonic() if clock is None else time.clock_gettime(clock), time.time())
 
@@ -45,7 +45,7 @@ def _read_boot_id() -> str:
 
 
 class LockTarget(NamedTuple):
-    """A path with all below it, or a unit of a file with its members."""
+    """A path and everything below it, or a symbol in a file and its members."""
 
     path: str
     unit: str = ""
@@ -63,14 +63,14 @@ class LockTarget(NamedTuple):
 
 
 class LockHolder(NamedTuple):
-    """An agent in a tree. The name alone is not enough: all agents of one host program share it."""
+    """An agent in a tree. The name alone is not enough, because all agents of one client share it."""
 
     agent: str
     tree_id: str
 
 
 class Lease(NamedTuple):
-    """A lock as it is stored, and the time that it had left when it was read."""
+    """A stored lock, with the time that it had left when it was read."""
 
     token: int
     target: LockTarget
@@ -82,7 +82,6 @@ class Lease(NamedTuple):
     seconds_left: float
 
     def show(self) -> HeldLock:
-        """The lock as answers show it."""
         return HeldLock(
             token=self.token,
             target=str(self.target),
@@ -97,18 +96,18 @@ class Lease(NamedTuple):
         )
 
     def make_conflict(self, hint: str) -> LockConflict:
-        """The error for a caller that this lease is in the way of."""
+        """Create the error for a caller that is blocked by this lease."""
         lock = self.show()
         return LockConflict(f"{lock.describe()} for {lock.seconds_left:,} s more", hint)
 
 
 def list_leases(db: Tx) -> list[Lease]:
-    """The leases that have not expired, the oldest first."""
+    """Return the leases that have not expired, oldest first."""
     return [lease for lease in _read_leases(db) if lease.seconds_left > 0]
 
 
 def take_lease(db: Tx, job: TakeLock, target: LockTarget, holder: LockHolder, tree_name: str) -> tuple[Lease, bool]:
-    """Take or renew a lease; also returns whether it was renewed. Raises LockConflict.
+    """Take or renew a lease, and return it with a flag that is true for a renewal. Raises LockConflict.
 
     A holder that changes the mode gets a new token.
     """
@@ -116,15 +115,15 @@ def take_lease(db: Tx, job: TakeLock, target: LockTarget, holder: LockHolder, tr
     with transaction(db) as tx:
         stored = _read_leases(tx)
         delete_leases(tx, (lease for lease in stored if lease.seconds_left <= 0))
-        held = [lease for lease in stored if lease.seconds_left > 0]
-        for other in held:
+        active_leases = [lease for lease in stored if lease.seconds_left > 0]
+        for other in active_leases:
             if other.holder != holder and "exclusive" in {mode, other.mode} and other.target.overlaps(target):
                 raise other.make_conflict("wait for it, or work elsewhere")
-        own = [lease for lease in held if (lease.holder, lease.target) == (holder, target)]
+        own = [lease for lease in active_leases if (lease.holder, lease.target) == (holder, target)]
         if own and own[0].mode == mode:
             return renew_lease(tx, own[0], job), True
-        if len(held) - len(own) >= LEASES_MAX:
-            raise TooLarge(f"a workspace has at most {LEASES_MAX:,} locks", "lock a folder instead of its files")
+        if len(active_leases) - len(own) >= LEASES_MAX:
+            raise TooLarge(f"too many locks: the limit is {LEASES_MAX:,}", "lock a folder instead of its files")
         delete_leases(tx, own)
         seconds = job.ttl_seconds or TTL_SECONDS_DEFAULT
         lease = Lease(_make_token(tx), target, mode, holder, tree_name, job.reason, seconds, seconds)
@@ -133,7 +132,7 @@ def take_lease(db: Tx, job: TakeLock, target: LockTarget, holder: LockHolder, tr
 
 
 def renew_lease(tx: Tx, lease: Lease, job: TakeLock) -> Lease:
-    """Start the time of a lease anew. It keeps its token, and whatever the job does not give."""
+    """Restart a lease's timer. The token stays the same, and so do the TTL and reason unless the job sets them."""
     seconds = job.ttl_seconds or lease.ttl_seconds
     renewed = lease._replace(reason=job.reason or lease.reason, ttl_seconds=seconds, seconds_left=seconds)
     _save_lease(tx, renewed)
@@ -141,18 +140,17 @@ def renew_lease(tx: Tx, lease: Lease, job: TakeLock) -> Lease:
 
 
 def move_lease(tx: Tx, lease: Lease, path: str) -> None:
-    """Put a lease on another path. It keeps its token and its time."""
+    """Move a lease to another path, keeping its token and expiry."""
     tx.execute("UPDATE lease SET path = ? WHERE token = ?", (path, lease.token))
 
 
 def pass_leases(tx: Tx, tree_id: str, successor_id: str) -> None:
-    """Let the leases that were taken in one tree count as taken in another."""
     tx.execute("UPDATE lease SET tree_id = ? WHERE tree_id = ?", (successor_id, tree_id))
 
 
-def get_own_lease(held: Iterable[Lease], token: int, agent: str) -> Lease:
-    """The lease with a token. Raises LockConflict if it has ended or is another agent's."""
-    lease = next((lease for lease in held if lease.token == token), None)
+def get_own_lease(active_leases: Iterable[Lease], token: int, agent: str) -> Lease:
+    """Return the lease with a token. Raises LockConflict if it has ended or belongs to another agent."""
+    lease = next((lease for lease in active_leases if lease.token == token), None)
     if lease is None:
         raise LockConflict(f"the lock {token} has expired or was released", "take it again, then read the files again")
     if lease.holder.agent != agent:
@@ -171,9 +169,9 @@ def release_tree(tx: Tx, tree_id: str) -> None:
 
 
 def _read_leases(db: Tx) -> list[Lease]:
-    found = db.execute("SELECT * FROM lease ORDER BY token").fetchall()
-    now = read_clock()  # after the rows: one from the future would look like one from before a restart
-    return [_make_lease(row, now) for row in found]
+    rows = db.execute("SELECT * FROM lease ORDER BY token").fetchall()
+    now = read_clock()  # read last: a row newer than `now` would seem to predate a reboot
+    return [_make_lease(row, now) for row in rows]
 
 
 def _make_lease(row: tuple[Any, ...], now: ClockReading) -> Lease:
@@ -188,6 +186,6 @@ def _save_lease(tx: Tx, lease: Lease) -> None:
 
 
 def _make_token(tx: Tx) -> int:
-    """The counter keeps tokens rising if the clock goes back, and the clock does if a backup is restored."""
+    """Return an increasing token. The counter covers a clock that goes back, and the clock covers a restored backup."""
     last = integer(tx, "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'lease'")
     return max(last + 1, int(read_clock().wall_time * 1000))

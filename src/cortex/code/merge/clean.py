@@ -1,4 +1,4 @@
-"""The attempt to merge a parsed file without any conflict: by lines, then by trees, each through the gates."""
+"""The attempt to merge a parsed file without conflicts: first by lines, then by syntax tree."""
 
 from contextlib import suppress
 
@@ -12,10 +12,10 @@ from cortex.code.merge.versions import Three, Unmergeable
 
 
 def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, MergeMethod]:
-    """Raises Unmergeable."""
+    """Return a merge that passes the checks in `gates`, and the method used. Raises Unmergeable."""
     texts = roots.map(lambda root: root.source)
     if (merged := merge_lines(texts)) is not None:
-        # The trees may do better: they keep once what both sides added in different places.
+        # If the check fails, try the tree merge, which deduplicates code that both sides added in different places.
         with suppress(Unmergeable):
             check_syntax(roots, merged)
             return merged, "lines"
@@ -30,7 +30,7 @@ def merge_cleanly(roots: Three[MergeNode], merger: TreeMerger) -> tuple[bytes, M
 
 
 def _is_complete_side(texts: Three[bytes], merged: bytes) -> bool:
-    """Whether the result is a side that already has the other's edits, which the token gate would count twice."""
+    """Check whether the result is a side that already has the other's edits, which `check_tokens` counts twice."""
     if merged not in (texts.ours, texts.theirs):
         return False
     other = texts.theirs if merged == texts.ours else texts.ours

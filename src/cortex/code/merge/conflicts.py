@@ -1,4 +1,4 @@
-"""Turns the differences between the variants of a merge into conflicts with unit, lines, reason and proposal."""
+"""Conversion of the differences between merge variants into conflicts with a symbol, lines, reason and proposal."""
 
 import io
 from bisect import bisect_left
@@ -27,7 +27,7 @@ _PROPOSALS_MAX = 20
 
 
 class _Locator:
-    """Finds lines of a variant in the version that won it."""
+    """A mapping from the lines of a variant to the lines of the version that wins its conflicts."""
 
     def __init__(self, variant: list[bytes], source: bytes, root: MergeNode | None) -> None:
         self._variant, self.source = variant, source
@@ -53,7 +53,7 @@ class _Locator:
         return start < self._offsets[lines.start - 1 + lines.count] and self._offsets[lines.start - 1] < end
 
     def name_unit(self, lines: LineSpan) -> str:
-        """The unit at the first of these lines that is neither blank nor a comment, else at the last."""
+        """Return the symbol at the first of these lines that is not blank or a comment, or else at the last line."""
         unit = ""
         if self._units:
             for line in range(lines.start, lines.start + lines.count):
@@ -103,7 +103,7 @@ def make_conflict(
 
 
 def add_proposals(parts: Parts, language: str) -> Parts:
-    """Give a proposal to each conflict in which both edits fit, for as long as there is time."""
+    """Add a proposal to each conflict whose edits can be combined, until the time limit is reached."""
     proposed = list(parts)
     context = [part if isinstance(part, str) else part.ours for part in parts]
     candidates = [
@@ -119,7 +119,7 @@ def add_proposals(parts: Parts, language: str) -> Parts:
 
 
 def _propose(conflict: MergeConflict, before: str, after: str, language: str) -> str | None:
-    """Merge the file once more with the less certain rules, and with this conflict as its only difference."""
+    """Merge the file again with the less certain rules enabled, and with this conflict as the only difference."""
     if conflict.kind in {"reference", "duplicate", "order"} or language in {"markdown", "sql"}:
         return None
     texts = Three(conflict.base, conflict.ours, conflict.theirs)

@@ -1,4 +1,4 @@
-"""The limit on a merge's processor time. Processor time, so that a busy machine merges what an idle one does."""
+"""The time limit of a merge. It counts CPU time, so that a busy machine gets the same result as an idle one."""
 
 import math
 import time
@@ -21,7 +21,7 @@ def limit_time(seconds: float) -> Iterator[None]:
 
 
 def check_deadline() -> float:
-    """The seconds that are left. Raises TimeoutError when there are none."""
+    """Return the remaining seconds. Raises TimeoutError if there are none."""
     seconds = _DEADLINE.get() - time.thread_time()
     if seconds <= 0:
         raise TimeoutError

@@ -14,12 +14,12 @@ H = TypeVar("H", bound=Hashable)
 Pairs = list[tuple[int, int]]
 ChunkKind = Literal["unchanged", "ours", "theirs", "both", "conflict"]
 
-# A stretch without unique items is compared in quadratic time. A larger one counts as replaced.
+# Comparing a range without unique items takes quadratic time. Above this limit, the range counts as replaced.
 _COMPARISONS_MAX = 4_000_000
 
 
 class DiffChunk(NamedTuple):
-    """Corresponding stretches of three sequences. `kind` says who changed them; `both` made the same change."""
+    """Corresponding ranges of three sequences. `kind` names the side that changed; `both` means identical changes."""
 
     kind: ChunkKind
     spans: Three[slice]
@@ -33,7 +33,7 @@ def split_lines(text: bytes) -> list[bytes]:
 
 
 def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
-    """The positions of the items that stayed, ascending in both sequences."""
+    """Return the index pairs of the unchanged items, ascending in both sequences."""
     pairs: Pairs = []
     pending = [(0, len(old), 0, len(new))]
     while pending:
@@ -61,7 +61,7 @@ def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
 
 
 def find_edits(old: Sequence[H], new: Sequence[H]) -> Iterator[tuple[slice, slice]]:
-    """Each stretch of `old` that was replaced, with the stretch of `new` that replaces it."""
+    """Yield each replaced range of `old`, with the range of `new` that replaces it."""
     old_start = new_start = 0
     for i, j in [*match_items(old, new), (len(old), len(new))]:
         if i > old_start or j > new_start:
@@ -70,7 +70,7 @@ def find_edits(old: Sequence[H], new: Sequence[H]) -> Iterator[tuple[slice, slic
 
 
 def diff_three(sequences: Three[list[H]]) -> Iterator[DiffChunk]:
-    """Cut the sequences at the items that both sides kept. Changes that touch are one chunk."""
+    """Split the sequences at the items that both sides kept. Adjacent changes form one chunk."""
     base, ours, theirs = sequences
     in_theirs = dict(match_items(base, theirs))
     stable = [(i, j, in_theirs[i]) for i, j in match_items(base, ours) if i in in_theirs]
@@ -87,7 +87,7 @@ def diff_three(sequences: Three[list[H]]) -> Iterator[DiffChunk]:
 
 
 def merge_sequences(sequences: Three[list[H]]) -> list[H] | None:
-    """The sequence with both sides' changes, or None if changes touch."""
+    """Return the sequence with both sides' changes, or None if the changes overlap or are adjacent."""
     chunks = list(diff_three(sequences))
     return None if any(chunk.kind == "conflict" for chunk in chunks) else _apply_chunks(chunks, sequences, "ours")
 
@@ -104,13 +104,13 @@ def merge_lines(texts: Three[bytes]) -> bytes | None:
 
 
 def settle_lines(texts: Three[bytes], winner: VersionName) -> bytes:
-    """The line merge, with the lines of `winner` wherever changes touch."""
+    """Merge by lines, and take the lines of `winner` for every conflict."""
     lines = texts.map(split_lines)
     return b"\n".join(_apply_chunks(list(diff_three(lines)), lines, winner))
 
 
 def _includes_edits(base: list[bytes], side: list[bytes], other: list[bytes]) -> bool:
-    """Whether `other` lies on a shortest way of edits from `base` to `side`."""
+    """Check whether `other` is on a shortest edit path from `base` to `side`."""
     start, middle, end = Counter(base), Counter(other), Counter(side)
     if start == middle or not start & end <= middle <= start | end:
         return False
@@ -135,7 +135,7 @@ def _classify_change(base: list[H], ours: list[H], theirs: list[H]) -> ChunkKind
 
 
 def _match_unique(old: Sequence[H], new: Sequence[H]) -> Pairs:
-    """The longest ascending series of the items that occur once in each sequence."""
+    """Match the items that occur once in each sequence, and return the longest increasing subsequence."""
     in_new = _locate_unique(new)
     in_old = {in_new[item]: i for item, i in _locate_unique(old).items() if item in in_new}
     pile_tops: list[int] = []

@@ -29,7 +29,7 @@ from cortex.errors import ParseError
 SYNTAX_BYTES_MAX = 1024 * 1024
 # A larger file is not merged as text.
 TEXT_BYTES_MAX = 16 * 1024 * 1024
-# After the time limit, this much more may go into narrowing the conflict to the changed lines.
+# The extra time allowed after a timeout, to narrow the conflict down to the changed lines.
 _NARROWING_SECONDS_MAX = 2.0
 _CONFLICT_MARKER = re.compile(rb"^<{3,} ", re.MULTILINE)
 
@@ -43,11 +43,11 @@ def merge_file(
     package_names: Container[str] = (),
     seconds_max: float = MERGE_SECONDS_MAX,
 ) -> FileMerge:
-    """Merge three versions of a file; what no rule allows is a conflict in the result.
+    """Merge three versions of a file. Any change that no rule can merge becomes a conflict in the result.
 
-    `path` tells the language, and whether it is a lock file.
-    `base` is empty for a file that both sides added. `seconds_max` is processor time.
-    `package_names` are defined in other files and need no import, as after a move within a Go package.
+    `path` determines the language, and whether this is a lock file. `base` is empty for a file that both sides added.
+    `seconds_max` is CPU time. `package_names` are defined in other files and need no import, as after a move within a
+    Go package.
     """
     return _merge_contents(
         Three(base, ours, theirs), lambda texts: _merge_in_time(texts, path, package_names, seconds_max)
@@ -55,7 +55,7 @@ def merge_file(
 
 
 def refuse_file(base: bytes, ours: bytes, theirs: bytes, reason: str) -> FileMerge:
-    """The result for a file whose merge had to be killed: conflicts of the kind `limit`. Parses nothing."""
+    """Return conflicts of the kind `limit` for a file whose merge had to be killed. Nothing is parsed."""
     return _merge_contents(Three(base, ours, theirs), lambda texts: _refuse_changed_lines(texts, reason))
 
 
@@ -97,11 +97,11 @@ def _merge_texts(texts: Three[bytes], path: str, package_names: Container[str]) 
 
 
 def _find_obstacle(texts: Three[bytes]) -> str | None:
-    """Why the file cannot be merged by syntax."""
+    """Return the reason why the file cannot be merged by syntax, or None."""
     if max(texts.map(len)) > SYNTAX_BYTES_MAX:
         return f"the file has more than {SYNTAX_BYTES_MAX:,} bytes"
-    # After criss-cross merges, git's base holds both halves of an old conflict. By syntax, sides that chose
-    # different halves would each have deleted the other's, and both would be lost.
+    # After criss-cross merges, git's base contains both halves of an old conflict. If the sides chose different halves,
+    # a syntax merge would see each side delete the other's half, and would lose both.
     base, *sides = texts.map(lambda text: len(_CONFLICT_MARKER.findall(text)))
     return "the base has conflict markers" if base > max(sides) else None
 
@@ -116,7 +116,7 @@ def _merge_source(texts: Three[bytes], language: str, package_names: Container[s
             return FileMerge(parts=(side.decode(),), method="syntax", warnings=warnings)
         try:
             merged, method = merge_cleanly(roots, merger)
-            if not (refusals := list(_find_misfits(roots, merges_by_lines=method == "lines"))):
+            if not (refusals := list(_find_incompatible_changes(roots, merges_by_lines=method == "lines"))):
                 return FileMerge(parts=(merged.decode(),), method=method, warnings=warnings)
         except Unmergeable as refusal:
             refusals.append(refusal)
@@ -124,8 +124,8 @@ def _merge_source(texts: Three[bytes], language: str, package_names: Container[s
     return FileMerge(parts=add_proposals(parts, language), method="syntax", warnings=warnings)
 
 
-def _find_misfits(roots: Three[MergeNode], *, merges_by_lines: bool) -> Iterator[Unmergeable]:
-    """Changes that merge into valid code and still do not fit. Going beyond a merge by lines needs more caution."""
+def _find_incompatible_changes(roots: Three[MergeNode], *, merges_by_lines: bool) -> Iterator[Unmergeable]:
+    """Yield changes that merge into valid code but are incompatible. A syntax merge gets an extra check."""
     if roots.base.language in {"markdown", "html", "css", "sql"}:
         return
     outlines = roots.map(Outline)

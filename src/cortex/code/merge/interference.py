@@ -1,4 +1,4 @@
-"""Warnings of changes that merge but may not fit. Calls are recognised by name, within the one file."""
+"""Warnings about changes that merge but may be incompatible. Calls are matched by name, within a single file."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -74,7 +74,7 @@ def _read_changes(base: UnitFinder, root: MergeNode, side: Side) -> _SideChanges
 
 
 def _read_functions(units: UnitFinder, spans: list[slice]) -> dict[str, list[bytes]]:
-    """The tokens of the functions in and next to these lines."""
+    """Return the tokens of each function in or next to these lines."""
     lines = split_lines(units.root.source)
     offsets = [0, *accumulate(len(line) + 1 for line in lines)]
     functions: dict[str, list[bytes]] = {}
@@ -84,7 +84,7 @@ def _read_functions(units: UnitFinder, spans: list[slice]) -> dict[str, list[byt
         above = next((row for row in reversed(range(span.start)) if lines[row].strip()), 0)
         below = next((row for row in range(span.stop, len(lines)) if lines[row].strip()), len(lines) - 1)
         for row in range(above, below + 1):
-            # Both ends of the line: `export const` stands before a function, a comment may stand behind it.
+            # Try both ends of the line, because `export const` may precede a function and a comment may follow it.
             for column in (measure_indentation(lines[row]), max(len(lines[row].rstrip(b" \r;,")) - 1, 0)):
                 function = units.find_function(offsets[row] + column)
                 if function and function not in seen:
@@ -94,7 +94,7 @@ def _read_functions(units: UnitFinder, spans: list[slice]) -> dict[str, list[byt
 
 
 def _list_tokens(function: MergeNode) -> Iterator[bytes]:
-    """The code of a function without layout, comments and docstrings."""
+    """Yield the tokens of a function, without white space, comments and docstrings."""
     pending = [function]
     while pending:
         node = pending.pop()

@@ -36,12 +36,12 @@ _COMMANDS = {
 
 
 def list_lock_file_patterns() -> list[str]:
-    """Glob patterns, in lower case, for the names of lock files."""
+    """Return lowercase glob patterns for the names of lock files."""
     return " ".join(_COMMANDS).split()
 
 
 def advise_on_lock_file(path: str) -> str | None:
-    """What to do about a conflict in this lock file. None for any other file."""
+    """Return advice for resolving a conflict in a lock file, or None for any other file."""
     name = path.replace("\\", "/").rpartition("/")[2].lower()
     for patterns, command in _COMMANDS.items():
         if any(fnmatchcase(name, pattern) for pattern in patterns.split()):

@@ -1,6 +1,6 @@
-"""Recognises a side that has been merged in before, so that merging it again changes nothing.
+"""Detection of a side that was already merged in, so that merging it again changes nothing.
 
-The other side's edits are taken out by guesswork. The proof is that merging them in again gives the same text.
+A heuristic removes the other side's edits. The guess is confirmed if merging those edits again gives the same text.
 """
 
 from collections import Counter
@@ -15,7 +15,7 @@ from cortex.code.merge.versions import Three, Unmergeable
 
 
 def find_merged_side(roots: Three[MergeNode]) -> bytes | None:
-    """The text of a side that is already the result of a clean merge with the other."""
+    """Return the text of a side that is already the result of a clean merge with the other side, or None."""
     base, ours, theirs = roots
     merged = [side.source for side, other in ((ours, theirs), (theirs, ours)) if _contains(base, side, other)]
     return merged[0] if len(merged) == 1 else None
@@ -42,9 +42,9 @@ def _list_lines(root: MergeNode) -> list[bytes]:
 
 
 def _keeps_deleted_lines(roots: Three[MergeNode]) -> bool:
-    """Whether ours still has a line that theirs deleted. That would pass as the deletion and an addition.
+    """Check whether ours still has a line that theirs deleted, which a replay would mistake for a new addition.
 
-    A line that theirs has elsewhere too, such as `try {`, counts only in its old place.
+    A line that theirs also has elsewhere, such as `try {`, counts only at its old position.
     """
     lines = roots.map(_list_lines)
     base, ours, theirs = lines.map(Counter)
@@ -56,7 +56,7 @@ def _keeps_deleted_lines(roots: Three[MergeNode]) -> bool:
 
 
 def _changes_deleted_code(roots: Three[MergeNode]) -> bool:
-    """Whether ours has other code where theirs deleted some. That would pass as the deletion and an addition."""
+    """Check whether ours changed code that theirs deleted, which a replay would mistake for a new addition."""
     base, ours, theirs = roots.map(lambda root: [line for line in split_lines(root.source) if line.strip()])
     deletions = {new.start for _, new in find_edits(base, theirs) if new.start == new.stop}
     if any(old.start in deletions for old, _ in find_edits(theirs, ours)):
@@ -74,7 +74,7 @@ def _guess_earlier_texts(base: MergeNode, side: MergeNode, other: MergeNode) -> 
 
 
 def _revert_lines(base: list[bytes], side: list[bytes], other: list[bytes]) -> bytes:
-    """`side` without the edits that lead from `base` to `other`, even where they touch its own."""
+    """Return `side` without the edits that turn `base` into `other`, even if they are adjacent to its own edits."""
     places = dict(match_items(other, side))
     slots = [[line] for line in side]
     for old, new in find_edits(base, other):

@@ -25,22 +25,22 @@ class MarkerStyle:
 
 
 def resolve_by_choice(merge: FileMerge, number: int, choice: ConflictChoice) -> FileMerge:
-    """Resolve one conflict with one of its own texts."""
+    """Resolve one conflict with its ours, theirs, base or proposal text."""
     conflict = _find_conflict(merge, number)
     text: str | None = getattr(conflict, choice)
     if text is None:
-        raise Invalid(f"conflict {number} has no proposal", "choose a side or give a text")
+        raise Invalid(f"conflict {number} has no proposal", "choose a side or supply a text")
     return _replace_conflict(merge, conflict, text)
 
 
 def resolve_with_text(merge: FileMerge, number: int, text: str) -> FileMerge:
-    """Resolve one conflict with other lines, which get the file's line ends and encoding."""
+    """Resolve one conflict with the given text, converted to the file's line endings and encoding."""
     conflict = _find_conflict(merge, number)
     if conflict.kind == "binary":
         raise Invalid("this file is not merged as text", "choose a side")
     if "\r\n" not in conflict.ours + conflict.theirs:
         text = text.replace("\r\n", "\n")
-    merge.text_format.encode(text)  # Refuse now what could not be written later.
+    merge.text_format.encode(text)  # Fail now if the text cannot be encoded.
     return _replace_conflict(merge, conflict, text and text.removesuffix("\n") + "\n")
 
 
@@ -50,7 +50,7 @@ def resolve_all(merge: FileMerge, side: Side) -> FileMerge:
 
 
 def render_markers(merge: FileMerge, style: MarkerStyle) -> bytes:
-    """The file with git's markers around each open conflict. A binary file stays ours, as in git."""
+    """Return the file with git's markers around each open conflict. For a binary file, return ours, as git does."""
     text_format = merge.text_format
     if merge.parts and isinstance(merge.parts[-1], MergeConflict):
         text_format = replace(text_format, omits_last_line_end=False)
@@ -62,21 +62,33 @@ def _mark(conflict: MergeConflict, style: MarkerStyle, encoding: str) -> str:
     if conflict.kind == "binary":
         return conflict.ours
 
-    def marker(sign: str, label: str) -> str:
+    def format_marker(sign: str, label: str) -> str:
         line = sign * style.size + " " + " ".join(label.splitlines())
         return line.encode(encoding, "replace").decode(encoding) + "\n"
 
     if style.shows_base:
-        before, ours, theirs, after = "", conflict.ours + marker("|", style.base) + conflict.base, conflict.theirs, ""
+        before, ours, theirs, after = (
+            "",
+            conflict.ours + format_marker("|", style.base) + conflict.base,
+            conflict.theirs,
+            "",
+        )
     else:
         before, ours, theirs, after = _split_common_lines(conflict.ours, conflict.theirs)
     return (
-        before + marker("<", style.ours) + ours + "=" * style.size + "\n" + theirs + marker(">", style.theirs) + after
+        before
+        + format_marker("<", style.ours)
+        + ours
+        + "=" * style.size
+        + "\n"
+        + theirs
+        + format_marker(">", style.theirs)
+        + after
     )
 
 
 def _split_common_lines(ours: str, theirs: str) -> tuple[str, ...]:
-    """The lines with which both sides start, the rest of each, and the lines with which both end."""
+    """Return the common leading lines, the rest of ours, the rest of theirs, and the common trailing lines."""
     first, second = (io.StringIO(text).readlines() for text in (ours, theirs))
     start = _count_equal_lines(first, second)
     tail = _count_equal_lines(first[start:][::-1], second[start:][::-1])

@@ -1,4 +1,4 @@
-"""What the merge of a file returns, and what it can ask of an index. Loads no grammar."""
+"""The result types of a file merge. This module loads no grammar."""
 
 from typing import Literal
 
@@ -22,17 +22,17 @@ ConflictKind = Literal[
 
 
 class LineSpan(Struct, frozen=True):
-    """`count` lines from line `start`, counted from 1. With a count of 0, the place before that line."""
+    """`count` lines starting at line `start` (1-based). A count of 0 means the position before that line."""
 
     start: int
     count: int
 
 
 class MergeConflict(Struct, frozen=True, kw_only=True):
-    """Whole lines that could not be merged. `number` counts from 1 and stays when other conflicts are resolved.
+    """Complete lines that could not be merged. `number` starts at 1 and is stable as other conflicts are resolved.
 
-    `unit` is the qualified name of the enclosing declaration or key, or "" at the top of the file. A conflict of the
-    kind `binary` is the whole file, and its texts are the bytes read as Latin-1: do not display them.
+    `unit` is the qualified name of the enclosing declaration or key, or "" at the top level. A conflict of the kind
+    `binary` covers the whole file, and its texts are the bytes read as Latin-1, so do not display them.
     """
 
     number: int
@@ -49,9 +49,9 @@ class MergeConflict(Struct, frozen=True, kw_only=True):
 
 
 class MergeWarning(Struct, frozen=True, kw_only=True):
-    """Changes that merge but may not fit: `side` changed `unit`, and the other side changed `other_unit`.
+    """Changes that merge but may be incompatible: `side` changed `unit`, and the other side changed `other_unit`.
 
-    The kind `unchecked` names no units: the file was merged without being parsed.
+    The kind `unchecked` names no symbols. It means that the file was merged without being parsed.
     """
 
     kind: Literal["changed_callee", "common_caller", "unchecked"]
@@ -62,7 +62,7 @@ class MergeWarning(Struct, frozen=True, kw_only=True):
 
 
 class TextFormat(Struct, frozen=True, kw_only=True):
-    """How text becomes the bytes of a file. The defaults map each character to one byte, unchanged."""
+    """The encoding and line endings of a file. The defaults map each character to one byte, unchanged."""
 
     encoding: str = "latin-1"
     byte_order_mark: bool = False
@@ -70,13 +70,15 @@ class TextFormat(Struct, frozen=True, kw_only=True):
     omits_last_line_end: bool = False
 
     def encode(self, text: str) -> bytes:
-        """Raises Invalid for a character that the encoding lacks."""
+        """Encode text in this format. Raises Invalid for a character that the encoding lacks."""
         if self.omits_last_line_end:
             text = text.removesuffix("\n")
         try:
             return ("\ufeff" * self.byte_order_mark + text.replace("\n", self.line_end)).encode(self.encoding)
         except UnicodeEncodeError as error:
-            raise Invalid(f"the file is in {self.encoding}, which lacks {error.object[error.start]!a}") from None
+            raise Invalid(
+                f"cannot encode {error.object[error.start]!a} in {self.encoding}, the file's encoding"
+            ) from None
 
 
 class FileMerge(Struct, frozen=True, kw_only=True):

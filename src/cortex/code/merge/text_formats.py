@@ -1,4 +1,4 @@
-"""Separates the text of a file from its encoding and line ends, so that each can be merged by itself."""
+"""Separation of a file's text from its encoding and line endings, so that each can be merged separately."""
 
 from typing import TypeVar
 
@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 
 def decode_versions(contents: Three[bytes]) -> tuple[Three[bytes], TextFormat]:
-    """Each version as UTF-8 lines that all end in LF, and the format of the result. Raises Unmergeable."""
+    """Return each version as UTF-8 lines that end in LF, and the format for the result. Raises Unmergeable."""
     if any(contents.map(is_binary)):
         raise Unmergeable("binary", "both sides changed a binary file")
     texts, encoding = _decode(contents)
@@ -28,7 +28,7 @@ def decode_versions(contents: Three[bytes]) -> tuple[Three[bytes], TextFormat]:
 
 
 def _merge_property(values: Three[T | None], default: T) -> T:
-    """None stands for a version that does not show the property, as a file of one line shows no line ends."""
+    """Merge one format property. None means unknown, such as the line ending of a file with no line break."""
     changed = {value for value in (values.ours, values.theirs) if value is not None and value != values.base}
     if len(changed) == 1:
         return changed.pop()
@@ -59,14 +59,17 @@ def _decode(contents: Three[bytes]) -> tuple[Three[str], str]:
 
 
 def _is_converted(texts: Three[str], encoding: str) -> bool:
-    """Whether the encodings were guessed right, as a non-ASCII character in all versions shows, and nothing is lost."""
+    """Check whether a side converted the file to `encoding` without loss.
+
+    A non-ASCII character that all versions share confirms that the encodings were detected correctly.
+    """
     base, ours, theirs = texts.map(lambda text: set(text) - {"\ufeff"})
     needed = "".join(ours | theirs)
     return not "".join(base & ours & theirs).isascii() and needed.encode(encoding, "replace").decode(encoding) == needed
 
 
 def _find_lossless_encoding(content: bytes) -> str | None:
-    """None for ASCII, which fits any encoding that another version may have."""
+    """Return an encoding that round-trips the content, or None for ASCII, which is compatible with any encoding."""
     if content.isascii() and b"\0" not in content:
         return None
     encoding = detect_encoding(content)

@@ -4,7 +4,7 @@ import re
 from collections import Counter
 
 _TOKEN = re.compile(rb"\w+|[^\w\s]")
-# An escaped quote opens no string: looking for the end of each would take quadratic time.
+# Match escaped quotes separately. Treating each as the start of a string would take quadratic time.
 _TOKEN_OR_STRING = re.compile(
     rb""""(?:\\.|[^"\\]|(?!))*+"|'(?:\\.|[^'\\]|(?!))*+'|`(?:\\.|[^`\\]|(?!))*+`|\\["'`]|[\w\x80-\xff]+|\S""", re.DOTALL
 )
@@ -16,12 +16,12 @@ def count_tokens(text: bytes) -> Counter[bytes]:
 
 
 def strip_layout(text: bytes) -> bytes:
-    """A form that is equal for texts that differ only in white space outside quotes."""
+    """Normalise text, so that differences in white space outside quotes disappear."""
     return b" ".join(_TOKEN_OR_STRING.findall(text))
 
 
 def measure_overlap(first: Counter[bytes], second: Counter[bytes]) -> float:
-    """The share of tokens in common, from 0 to 1."""
+    """Return the fraction of tokens in common, from 0 to 1."""
     return 2 * (first & second).total() / (first.total() + second.total()) if first and second else 0
 
 
@@ -34,10 +34,10 @@ def measure_indentation(line: bytes) -> int:
 
 
 def compile_word(word: bytes) -> re.Pattern[bytes]:
-    """A pattern for `word` where it is not part of a longer one."""
+    """Compile a pattern that matches `word` only as a whole word."""
     return re.compile(rb"(?<!\w)" + re.escape(word) + rb"(?!\w)")
 
 
 def quote_code(text: bytes) -> str:
-    """The start of a piece of source, for a message."""
+    """Quote the start of a piece of source for use in a message."""
     return "`" + text.strip().partition(b"\n")[0].decode(errors="replace")[:_QUOTE_CHARACTERS_MAX] + "`"

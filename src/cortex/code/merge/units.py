@@ -1,4 +1,4 @@
-"""The declaration or key that encloses a place in a file, named as a reader would name it."""
+"""Finding the qualified name of the declaration or key that encloses a position in a file."""
 
 import re
 
@@ -9,14 +9,14 @@ from cortex.code.merge.tree.nodes import MergeNode
 
 
 class UnitFinder:
-    """Names places in one version of a file."""
+    """A lookup of symbols by byte offset in one version of a file."""
 
     def __init__(self, root: MergeNode) -> None:
         self.root = root
         self._has_members: dict[MergeNode, bool] = {}
 
     def name_unit(self, offset: int) -> str:
-        """The qualified name of the function, declaration or key around a byte, or "" outside of any."""
+        """Return the qualified name of the function, declaration or key at a byte offset, or "" if there is none."""
         names: list[str] = []
         for node in self.root.descend_to(offset):
             if node.kind in IMPORTS:
@@ -32,7 +32,7 @@ class UnitFinder:
         return ".".join(names)
 
     def find_function(self, offset: int) -> MergeNode | None:
-        """The outermost named function around a byte."""
+        """Return the outermost named function that contains a byte offset."""
         return next((node for node in self.root.descend_to(offset) if _read_function_name(node)), None)
 
     def _is_member(self, node: MergeNode) -> bool:

@@ -1,6 +1,6 @@
-"""Merges a file with conflicts three times: with the base, ours and theirs winning them.
+"""Variants of a conflicting merge: the file is merged three times, with the base, ours and theirs winning.
 
-The three variants agree on all that merged, so their differences are exactly the conflicts.
+The variants agree on everything that merged cleanly, so their differences are exactly the conflicts.
 """
 
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ _ROUNDS_MAX = 8
 
 @dataclass(frozen=True)
 class MergeVariants:
-    """The three results, and why they differ: refusals of gates, refusals of rules, and one for anything else."""
+    """The three results, and the reasons why they differ: refusals by checks, by rules, and a general one."""
 
     texts: Three[bytes]
     general_refusal: Unmergeable | None = None
@@ -29,19 +29,19 @@ class MergeVariants:
 
 
 def build_line_variants(texts: Three[bytes], refusal: Unmergeable | None = None) -> MergeVariants:
-    """Variants by lines alone. If the lines merge although the file was refused, every change is a conflict."""
+    """Build the variants by lines alone. If a refused file's lines merge cleanly, every change is a conflict."""
     variants = VERSION_NAMES.map(lambda winner: settle_lines(texts, winner))
     return MergeVariants(texts if refusal and variants.ours == variants.theirs else variants, refusal)
 
 
 def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[Unmergeable]) -> MergeVariants:
-    """Variants of a file that was refused for these reasons. The variants of the sides always differ."""
+    """Build the variants of a file that was refused for these reasons. The variants of the two sides always differ."""
     texts = roots.map(lambda root: root.source)
     gate_refusals = [refusal for refusal in refusals if refusal.subject]
     for _ in range(_ROUNDS_MAX):
         inputs = _withhold_changes(texts, gate_refusals)
         try:
-            variants = _settle_trees(roots, inputs, merger, gate_refusals)
+            variants = _build_tree_variants(roots, inputs, merger, gate_refusals)
         except Unmergeable as refusal:
             if refusal.subject and all(refusal.subject != known.subject for known in gate_refusals):
                 gate_refusals.append(refusal)
@@ -54,7 +54,7 @@ def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[U
 
 
 def _withhold_changes(texts: Three[bytes], refusals: list[Unmergeable]) -> Three[Three[bytes]]:
-    """The inputs of each variant: a side that loses goes without its edits that contain what a gate refused."""
+    """Return the inputs of each variant. A losing side's edits are reverted if they contain a refusal's subject."""
     base, ours, theirs = texts
     losing_ours, losing_theirs = (_revert_edits(base, side, refusals) for side in (ours, theirs))
     return Three(
@@ -76,10 +76,10 @@ def _revert_edits(base: bytes, side: bytes, refusals: list[Unmergeable]) -> byte
     return b"\n".join(lines)
 
 
-def _settle_trees(
+def _build_tree_variants(
     roots: Three[MergeNode], inputs: Three[Three[bytes]], clean: TreeMerger, gate_refusals: list[Unmergeable]
 ) -> MergeVariants:
-    """Variants by the tree merge. Raises Unmergeable if what it merged around the conflicts fails a gate."""
+    """Build the variants by tree merge. Raises Unmergeable if the code merged around the conflicts fails a check."""
     parsed = {root.source: root for root in roots}
     parsed |= {text: parse_root(text, roots.base.language) for text in inputs.base if text not in parsed}
     mergers = VERSION_NAMES.map(lambda winner: SettlingMerger(clean, winner))
@@ -88,7 +88,7 @@ def _settle_trees(
         check_syntax(roots, text)
         if not clean.has_shifted_lines:
             check_indentation(roots, text)
-    # What merged is in all three variants, so this sum has each change of either side once.
+    # Cleanly merged code is in all three variants, so ours + theirs - base counts each side's changes once.
     tokens = count_tokens(variants.ours + variants.theirs)
     tokens.subtract(count_tokens(variants.base))
     check_tokens(roots.map(lambda root: root.source), tokens)

@@ -1,4 +1,4 @@
-"""The three versions of anything that is merged, and the exception by which a rule refuses to merge them."""
+"""A container for the three versions in a merge, and the exception that refuses a merge."""
 
 from collections.abc import Callable
 from typing import Generic, Literal, NamedTuple, TypeVar
@@ -28,7 +28,7 @@ class Three(NamedTuple, Generic[T_co]):
         return self.base == self.ours == self.theirs
 
     def merge_trivially(self) -> T_co | None:
-        """The changed value, unless the sides changed it differently."""
+        """Return the changed value, or None if the sides changed it differently."""
         if self.theirs in (self.base, self.ours):
             return self.ours
         return self.theirs if self.ours == self.base else None
@@ -38,7 +38,7 @@ VERSION_NAMES: Three[VersionName] = Three("base", "ours", "theirs")
 
 
 class Unmergeable(Exception):
-    """A rule or gate refuses. A gate gives the `subject`: the name or line that the offending changes contain."""
+    """A refusal by a merge rule or check. A check sets `subject` to a name or line in the offending changes."""
 
     def __init__(self, kind: ConflictKind, reason: str, subject: bytes = b"") -> None:
         super().__init__(reason)

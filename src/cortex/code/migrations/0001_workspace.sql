@@ -1,5 +1,5 @@
--- The one workspace of this file. `git_folder` is the git common directory. `adopted` is 1 if a question registered
--- the workspace, 0 if a person did. The root's inode and creation time recognise it after a move.
+-- This database's only workspace. `git_folder` is the git common directory. `adopted` is 1 if a query registered it
+-- automatically, and 0 if a user did. The root's inode and creation time identify it after a move.
 CREATE TABLE workspace (
     name            TEXT NOT NULL,
     root            TEXT NOT NULL,

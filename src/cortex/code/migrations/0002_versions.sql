@@ -1,15 +1,15 @@
--- Content may be compressed against `base`, which is itself stored whole.
+-- Content may be compressed against `base`, which has no base itself.
 ALTER TABLE content ADD COLUMN base TEXT REFERENCES content DEFERRABLE INITIALLY DEFERRED;
 CREATE INDEX content_by_base ON content (base) WHERE base NOT NULL;
 
--- A frozen mapping from paths to blobs: whole, or its differences from `parent`, which is whole.
+-- An immutable mapping from paths to blobs, stored in full or as a delta from `parent`, which is stored in full.
 CREATE TABLE listing (
     revision TEXT PRIMARY KEY,
     parent   TEXT REFERENCES listing,
     files    BLOB NOT NULL
 ) STRICT;
 
--- A tree is its base with the latest version of each path laid over it. The name of a tree on disk is its root,
+-- A tree is its base plus the latest version of each path. The name of a tree on disk is its root,
 -- or '.' for the workspace's own, which may move. Versions before `complete_since` may have been deleted.
 CREATE TABLE tree (
     id              INTEGER PRIMARY KEY AUTOINCREMENT,
@@ -27,7 +27,7 @@ CREATE TABLE tree (
 ) STRICT;
 CREATE INDEX tree_by_origin ON tree (origin_revision);
 
--- `oid` is NULL for a deletion. A file of the base is number 1 and has no row. `omitted` says why content is not kept.
+-- `oid` is NULL for a deletion. A file of the base is number 1 and has no row. `omitted` says why content is missing.
 CREATE TABLE version (
     id          INTEGER PRIMARY KEY AUTOINCREMENT,
     tree        INTEGER NOT NULL REFERENCES tree ON DELETE CASCADE,
@@ -44,14 +44,14 @@ CREATE TABLE version (
     UNIQUE (tree, path, number)
 ) STRICT;
 
--- Content that pruning leaves alone.
+-- Content that is exempt from pruning.
 CREATE TABLE pin (
     owner TEXT NOT NULL,
     oid   TEXT NOT NULL,
     PRIMARY KEY (owner, oid)
 ) STRICT, WITHOUT ROWID;
 
--- One row: how many contents the budget has cost so far, and when it last did.
+-- One row: the number of contents pruned so far, and the time of the last pruning.
 CREATE TABLE pruning (
     contents INTEGER NOT NULL,
     at       TEXT

@@ -2,7 +2,7 @@
 CREATE TABLE committed_write (id TEXT NOT NULL) STRICT;
 INSERT INTO committed_write VALUES ('');
 
--- Where a tree and a target of its flushes last agreed on a path. `mark` is a FlushMark in JSON.
+-- The last version of a path that a tree and a flush target agreed on. `mark` is a FlushMark in JSON.
 CREATE TABLE flush_mark (
     tree   INTEGER NOT NULL REFERENCES tree ON DELETE CASCADE,
     target TEXT NOT NULL,

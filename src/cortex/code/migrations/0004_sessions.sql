@@ -25,7 +25,7 @@ CREATE INDEX session_by_folder ON session (folder) WHERE folder NOT NULL;
 -- Finds the sessions that changed a file without looking at the others.
 CREATE INDEX version_by_path ON version (path);
 
--- The files that a session read through Cortex. `outdated` is 1 once an update has changed the file under it.
+-- The files that a session read through Cortex. `outdated` is 1 once an update has changed the file.
 CREATE TABLE session_read (
     session  INTEGER NOT NULL REFERENCES session ON DELETE CASCADE,
     path     TEXT NOT NULL,

@@ -1,1 +1,1 @@
-"""Sessions: an isolated tree for each agent, from its start to its merge."""
+"""Work sessions: an isolated tree for each agent, from its start to its merge."""

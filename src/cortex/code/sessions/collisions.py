@@ -1,4 +1,4 @@
-"""Silent conflicts: changes in other trees to the units that we changed, to what they call, and to what calls them."""
+"""Collisions: changes in other trees to the symbols that we changed, to their callees, and to their callers."""
 
 import re
 from collections import defaultdict
@@ -16,16 +16,16 @@ from cortex.code.trees.model import PathChange
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, UnitId
 from cortex.code.workspaces.access import OpenedTree
 
-# In the order of their urgency.
+# The most urgent kind comes first.
 CHANGE_VERBS = {"removed": "removed", "signature": "changed the signature of", "body": "changed", "added": "added"}
 
 _NAME_CHARS_MAX = 100
-# Of a tree that changed more files, such as a branch from long ago, only these many are searched for new callers.
+# The maximum number of changed files to search for new callers. An old branch can have many more.
 _SEARCHED_FILES_MAX = 200
 
 
 class UnitCollision(NamedTuple):
-    """A peer's change that concerns one of ours. `clause` says so, without naming the peer."""
+    """A change in another tree that affects one of ours. `clause` describes it without naming that tree."""
 
     peer: str
     agent: str | None
@@ -36,16 +36,15 @@ class UnitCollision(NamedTuple):
 
     @property
     def urgency(self) -> int:
-        """0 for the most urgent."""
+        """The sort rank, which is 0 for the most urgent relation."""
         return get_args(CollisionRelation).index(self.relation)
 
     def name_peer(self) -> tuple[str, str]:
-        """What the peer is, and its name with its agent."""
+        """Return the peer's kind (session or worktree), and its name with its agent."""
         name = quote_name(self.peer)
         return ("session", f"{name} ({quote_name(self.agent)})") if self.agent else ("worktree", name)
 
     def describe(self) -> SessionCollision:
-        """The collision as answers show it."""
         return SessionCollision(
             tree=self.peer,
             agent=self.agent,
@@ -57,11 +56,11 @@ class UnitCollision(NamedTuple):
 
 
 class CollisionSearch:
-    """Compares `changes` of the inquiry's tree with peers. `users` is the code of this tree that uses them."""
+    """A comparison of this tree's `changes` with other trees. `users` is the code in this tree that uses them."""
 
     def __init__(self, inquiry: Inquiry, changes: Sequence[UnitChange], users: Sequence[UnitStep]) -> None:
         self._inquiry = inquiry
-        # By path and qualified name: the units whose change would concern us, and how it relates to which of ours.
+        # The symbols whose change would affect us, by path and qualified name. Each maps a relation to our change.
         self.concerns: dict[str, dict[str, dict[CollisionRelation, UnitChange]]] = defaultdict(dict)
         by_address = {change.describe().address: change for change in changes}
         for change in changes:
@@ -75,15 +74,15 @@ class CollisionSearch:
                 self._add_concern(step.unit, "called_by", by_address[step.via])
 
     def compare(self, peer: PeerTree, callees: Iterable[UnitChange] = ()) -> list[UnitCollision]:
-        """The collisions with one peer. Its new code is also searched for calls of `callees`, which takes longer."""
-        found = [
+        """Return the collisions with one peer. Also search its new code for calls of `callees`, which takes longer."""
+        collisions = [
             _make_collision(peer, relation, ours, change)
             for file in peer.changes
             if file.path in self.concerns
             for change in self._list_foreign_changes(peer, file)
             for relation, ours in self.concerns[file.path].get(change.unit.qualified_name, {}).items()
         ]
-        return list(dict.fromkeys([*found, *self._find_new_callers(peer, callees)]))
+        return list(dict.fromkeys([*collisions, *self._find_new_callers(peer, callees)]))
 
     def _add_concern(self, unit: UnitId, relation: CollisionRelation, change: UnitChange) -> None:
         if unit != change.id or change.kind == "removed":
@@ -91,7 +90,7 @@ class CollisionSearch:
             self.concerns[unit.path].setdefault(name, {}).setdefault(relation, change)
 
     def _list_foreign_changes(self, peer: PeerTree, file: PathChange) -> Iterator[UnitChange]:
-        """The peer's changes in a file, unless this tree has the same."""
+        """Yield the peer's changes in a file, except those that this tree has too."""
         view = self._inquiry.view
         if file.new == view.files.get(file.path):
             return
@@ -104,7 +103,7 @@ class CollisionSearch:
                 yield change
 
     def _find_new_callers(self, peer: PeerTree, callees: Iterable[UnitChange]) -> Iterator[UnitCollision]:
-        """These calls exist only in the peer, so they are resolved there, if one of its files has the name at all."""
+        """Find the peer's new calls of our changed symbols. Resolve them in the peer, but only if the names occur."""
         ours = {one.describe().address: one for one in callees if one.unit.kind in CALLABLE_KINDS | TYPE_KINDS}
         words = {word for one in ours.values() for word in re.findall(rb"\w+", one.unit.qualified_name.encode())}
         inquiry = self._inquiry
@@ -127,13 +126,13 @@ class CollisionSearch:
 
 
 def quote_name(name: str) -> str:
-    """A name from a repository, fit for one line of a note."""
+    """Sanitise a name from a repository for use in a one-line note."""
     return label(name, _NAME_CHARS_MAX)
 
 
 def _list_callees(inquiry: Inquiry, change: UnitChange) -> list[UnitId]:
-    is_there = change.kind != "removed" and change.id.path in inquiry.view.sources
-    calls = list_calls_from(inquiry, change.id) if is_there else []
+    exists = change.kind != "removed" and change.id.path in inquiry.view.sources
+    calls = list_calls_from(inquiry, change.id) if exists else []
     return [edge.target for edge in calls if edge.target and edge.certainty != "possible"]
 
 

@@ -1,4 +1,4 @@
-"""Merging a session: the plan, the project's check of its result, and the one write that makes it count."""
+"""Merging a session: planning, running the project's check on the result, and writing it atomically."""
 
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
@@ -28,12 +28,12 @@ from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import LockConflict, SyncConflict, Unavailable, VersionConflict
 
-# How often a merge is worked out, and its check run, while the two sides keep changing.
+# The maximum number of times to plan and check a merge while the two sides keep changing.
 ATTEMPTS_MAX = 4
 
 
 def merge_session(ctx: JobContext, job: MergeSession) -> SessionMerge:
-    """No lock is held during a check. So the merge is planned again after it, and counts only with the same result."""
+    """Merge a session. No lock is held during a check, so plan again afterwards and require the same result."""
     checks: dict[str, MergeCheck] = {}
     while True:
         with ExitStack() as scratch_folders:
@@ -54,7 +54,7 @@ def merge_session(ctx: JobContext, job: MergeSession) -> SessionMerge:
 def make_plan(
     ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeJob[Any], *tried: ConflictResolution
 ) -> MergePlan:
-    """The plan that a job asks for, with the session's stored decisions and those that are `tried`."""
+    """Plan the merge that a job requests, using the session's stored decisions plus the `tried` ones."""
     session_guards.require_open(session)
     into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
     decisions = MergeDecisions(
@@ -66,7 +66,7 @@ def make_plan(
 def preview_plan(
     ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeJob[Any], top: str = ""
 ) -> SessionMerge:
-    """A plan with its collisions in all other trees, and with a lock that would refuse it."""
+    """Describe a plan, with its collisions in all other trees and any lock that would block it."""
     report = reports.describe_plan(workspace, plan, job.limit, top)
     try:
         check_locks(workspace, plan.target, _make_batch(ctx, plan, job))
@@ -80,7 +80,7 @@ def preview_plan(
 def _merge_if_ready(
     ctx: JobContext, workspace: Workspace, session: CodeSession, job: MergeSession, checks: dict[str, MergeCheck]
 ) -> tuple[MergePlan, SessionMerge]:
-    """An edit of the target between plan and write fails the compare-and-set, and the merge starts over."""
+    """Try to merge, and start over if the target is edited between the plan and the write."""
     for _ in range(ATTEMPTS_MAX - 1):
         with suppress(VersionConflict, SyncConflict, ChangedMeanwhile):
             return _attempt_merge(ctx, workspace, session, job, checks)
@@ -92,7 +92,7 @@ def _attempt_merge(
 ) -> tuple[MergePlan, SessionMerge]:
     collisions: list[SessionCollision] = []
     notes: list[str] = []
-    if not job.preview:  # before the plan, since the search refreshes the trees that a plan reads
+    if not job.preview:  # search before planning, since it refreshes the trees that a plan reads
         session_guards.require_running(session_rows.read_again(workspace.work_db, session))
         into = opening.open_named_target(ctx, workspace, job.into) if job.into else None
         trees = sides.open_sides(workspace, session, into)
@@ -128,14 +128,14 @@ def _attempt_merge(
 def _track_ignored(workspace: Workspace, plan: MergePlan, report: SessionMerge) -> SessionMerge:
     try:
         added = track_ignored(workspace, plan.target, plan.added_to_git)
-    except Unavailable as error:  # the merge counts, so this must not hide its report
+    except Unavailable as error:  # the merge is already committed, so still return its report
         return replace(report, ok=False, notes=[*report.notes, f"Incomplete: {error}."])
     note = f"Staged, since git would ignore them otherwise: {name_some(added)}."
     return replace(report, notes=[*report.notes, note]) if added else report
 
 
 def _check_owner(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession) -> None:
-    """Any writer may merge a session. A merge that keeps its work from its target is as final as abandoning it."""
+    """Require the session's owner if the merge keeps work out of its target. Any writer may do other merges."""
     if any(decision.choice in {"ours", "base"} for decision in plan.decisions.applied):
         owners.require_session_owner(workspace.work_db, ctx.caller, plan.session, "leave some of its changes out")
     if sides.name_target(workspace, plan.target) != plan.session.target and not job.keep_open:
@@ -152,14 +152,14 @@ def _check_expected_revisions(plan: MergePlan, job: MergeSession) -> None:
 
 
 def _make_batch(ctx: JobContext, plan: MergePlan, job: MergeJob[Any]) -> WriteBatch:
-    """The session's agent is the author, unless the caller presents tokens of its own locks."""
+    """Create the write batch. The author is the session's agent, unless the caller passes its own lock tokens."""
     tokens = job.lock_tokens if isinstance(job, MergeSession) else []
     writes, author = planning.list_writes(plan.result, plan.changes), ctx.caller.actor if tokens else plan.session.agent
     return WriteBatch(writes, author, "merge", plan.target_revision, tokens, source=plan.trees.tree)
 
 
 def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession, tx: Tx) -> None:
-    """Runs in the transaction that commits the files."""
+    """Record the merge. This runs in the transaction that commits the files."""
     session, tree = plan.session, plan.trees.tree
     if session.kind == "virtual" and sides.get_stored_tree(workspace, session.name).revision != tree.revision:
         raise VersionConflict(f"{session.name} was written to during its merge", "merge again")
@@ -190,7 +190,7 @@ def _record_merge(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: M
 def _prepare_check(
     ctx: JobContext, workspace: Workspace, plan: MergePlan, name: str, scratch_folders: ExitStack
 ) -> Callable[[], MergeCheck]:
-    """Lay the result out in a scratch folder. The function that is returned runs the command there."""
+    """Export the merge result to a temporary folder, and return a function that runs the check command there."""
     command, record = runs.get_command(workspace.work_db, ctx.caller, name), workspace.record
     folder = scratch_folders.enter_context(scratch.make_scratch_folder())
     left_out = scratch.export_files(folder, plan.result.files, plan.result.read)
@@ -202,7 +202,7 @@ def _prepare_check(
     def run_check() -> MergeCheck:
         notes = fill_scratch_folder(local, folder) if local else []
         run = runs.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
-        ending_notes = [] if run.ok else [f"The run ended as: {run.outcome}.", *notes]
+        ending_notes = [] if run.ok else [f"Outcome of the run: {run.outcome}.", *notes]
         return MergeCheck(command=name, passed=run.ok, output="\n".join([run.output.rstrip(), *ending_notes]))
 
     return run_check

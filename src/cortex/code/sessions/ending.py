@@ -44,7 +44,7 @@ def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
 
 
 def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
-    """Try again to remove the folders that ended sessions have left, and delete old sessions if asked to."""
+    """Retry removing the folders of ended sessions, and delete old sessions if requested."""
     record, notes = find_target(ctx, job).record, []
     with opening.lock_sessions(ctx, record) as workspace:
         expired = session_rows.list_sessions(workspace.work_db, "expired") if job.expired else []
@@ -53,7 +53,7 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
     expired = [session for session in expired if session.name not in refused]
     left = [session for session in ended if _has_own_folder(session)]
     candidates = [str(session.folder) for session in (*expired, *left) if _has_own_folder(session)]
-    for listed in expired:  # one at a time, so that other jobs go on and open trees are closed
+    for listed in expired:  # one at a time, so that other jobs can run and open trees are closed
         with opening.lock_sessions(ctx, record) as workspace:
             session = session_rows.read_again(workspace.work_db, listed)
             if session.state != "expired":
@@ -65,9 +65,9 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
     removed, deleted = sorted({one for one in candidates if not os.path.lexists(one)}), 0
     if job.older_than_days is not None:
         with opening.lock_sessions(ctx, record) as workspace, transaction(workspace.work_db) as tx:
-            deleted, kept = _delete_old_sessions(tx, ctx.caller, job.older_than_days, force=job.force)
-            refused += [one.name for one in kept if job.force and not owners.may_end(tx, ctx.caller, one)]
-        if names := [session.name for session in kept if session.name not in refused]:
+            deleted, retained = _delete_old_sessions(tx, ctx.caller, job.older_than_days, force=job.force)
+            refused += [one.name for one in retained if job.force and not owners.may_end(tx, ctx.caller, one)]
+        if names := [session.name for session in retained if session.name not in refused]:
             notes.append(f"Kept, since they may hold work that was not merged: {name_some(names)}.")
     if refused:
         notes.append(f"Skipped, since only their own API key or an admin may end them: {name_some(refused)}.")
@@ -77,7 +77,7 @@ def clean_sessions(ctx: JobContext, job: CleanSessions) -> SessionCleanup:
 def end_session(
     workspace: Workspace, session: CodeSession, trees: sides.SessionSides, state: Literal["merged", "abandoned"]
 ) -> CodeSession:
-    """In the caller's transaction: keep the last state of its folder, release its locks, and mark it as ended."""
+    """Save the folder's last state, release the locks and mark the session as ended, in the caller's transaction."""
     if session.folder:
         sides.save_snapshot(workspace, session, "base", trees.base)
         sides.save_snapshot(workspace, session, "last", trees.tree)
@@ -87,7 +87,7 @@ def end_session(
 
 
 def release_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSession) -> list[str]:
-    """Run `teardown` in a folder that Cortex made, and remove it if it can. Call it without holding the workspace."""
+    """Run `teardown` in a folder that Cortex created, and remove it if safe. Call this without the workspace lock."""
     if not _has_own_folder(session):
         return []
     notes = run_folder_script(ctx, record, session, "teardown") + _remove_folder(ctx, record, session)
@@ -101,20 +101,20 @@ def _abandon(workspace: Workspace, session: CodeSession) -> CodeSession:
 
 
 def _delete_old_sessions(tx: Tx, caller: JobCaller, days: int, *, force: bool) -> tuple[int, list[CodeSession]]:
-    """Delete ended sessions with their stored trees. Returns their number, and the old ones that stay."""
-    latest_end, deleted, kept = times.later(times.now(), seconds=-days * 86_400), 0, []
+    """Delete old ended sessions with their stored trees. Return the number deleted, and the old ones that remain."""
+    latest_end, deleted, retained = times.later(times.now(), seconds=-days * 86_400), 0, []
     for session in session_rows.list_sessions(tx, "ended"):
         if str(session.ended_at) > latest_end:
             continue
         may_delete = owners.may_end(tx, caller, session) if force else owners.was_merged_completely(tx, session)
         if _has_own_folder(session) or not may_delete:
-            kept.append(session)
+            retained.append(session)
             continue
         session_rows.delete_session(tx, session)
         delete_tree(tx, sides.name_snapshot(session, "base"))
         delete_tree(tx, session.name if session.kind == "virtual" else sides.name_snapshot(session, "last"))
         deleted += 1
-    return deleted, kept
+    return deleted, retained
 
 
 def _has_own_folder(session: CodeSession) -> bool:
@@ -129,11 +129,11 @@ def _remove_folder(ctx: JobContext, record: WorkspaceRecord, session: CodeSessio
             return []
         try:
             if reason := _find_obstacle(ctx, workspace, session, folder):
-                return [f"{folder} stays: {reason}. `cortex session clean` tries again."]
-            workspace.trees.close_tree(folder)  # which ends its git process
+                return [f"{folder} was not removed: {reason}. `cortex session clean` tries again."]
+            workspace.trees.close_tree(folder)  # this also ends the tree's git process
             if user := find_folder_user(folder):
                 reason = f"process {user.pid} ({label(user.name)}) is working in it"
-                return [f"{folder} stays: {reason}. `cortex session clean` tries again."]
+                return [f"{folder} was not removed: {reason}. `cortex session clean` tries again."]
             folders.remove_worktree(git, folder)
             session_rows.update_session(workspace.work_db, session, folder=None)
             is_spare = folders.delete_spare_branch(git, str(session.branch))
@@ -149,5 +149,5 @@ def _find_obstacle(ctx: JobContext, workspace: Workspace, session: CodeSession, 
     if tree is None and workspace.trees.git and relink_worktree(workspace.trees.git, folder):
         tree = sides.open_worktree(workspace, folder)
     if not isinstance(tree, DiskTree):
-        return "it is no worktree any more"
+        return "it is no longer a worktree"
     return folders.find_reason_to_keep(workspace, session, tree)

@@ -1,4 +1,4 @@
-"""What the work file remembers of earlier flushes and resolutions."""
+"""Flush marks: records of the file versions that a tree and a target agreed on after a flush or resolution."""
 
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
@@ -14,7 +14,7 @@ from cortex.db.connect import Tx
 
 
 class FlushMark(NamedTuple):
-    """The last version of a path that tree and target agreed on. The two differ only if git converted line ends."""
+    """The last version of a path that tree and target agreed on. The two differ only if git converted line endings."""
 
     in_tree: FileEntry | None
     in_target: FileEntry | None
@@ -28,33 +28,30 @@ class FlushMarks(NamedTuple):
 
     @classmethod
     def for_session(cls, tree: int, session: int, target: str) -> "FlushMarks":
-        """Sessions may follow each other in one folder, and so share a stored tree."""
+        """Return a session's marks. The key includes its id, since successive sessions can share a stored tree."""
         return cls(tree, f"{session}:{target}")
 
     def read(self, db: Tx) -> dict[str, FlushMark]:
-        """All of them, by path."""
-        found = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ? AND target = ?", self)
-        return {path: msgspec.json.decode(mark, type=FlushMark) for path, mark in found}
+        rows = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ? AND target = ?", self)
+        return {path: msgspec.json.decode(mark, type=FlushMark) for path, mark in rows}
 
     def save(self, tx: Tx, marks: Mapping[str, FlushMark]) -> None:
-        """Add or replace some."""
         values = [(*self, path, msgspec.json.encode(mark)) for path, mark in marks.items()]
         tx.executemany("INSERT OR REPLACE INTO flush_mark VALUES (?, ?, ?, ?)", values)
 
     def clear(self, tx: Tx) -> None:
-        """Remove all of them."""
         tx.execute("DELETE FROM flush_mark WHERE tree = ? AND target = ?", self)
 
 
 def select_unflushed(db: Tx, tree: int, changes: Sequence[PathChange]) -> list[PathChange]:
-    """The changes of a tree that have reached no target."""
-    found = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ?", (tree,))
-    flushed = {(path, msgspec.json.decode(mark, type=FlushMark).in_tree) for path, mark in found}
+    """Return the changes of a tree that have not been flushed to any target."""
+    rows = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ?", (tree,))
+    flushed = {(path, msgspec.json.decode(mark, type=FlushMark).in_tree) for path, mark in rows}
     return [change for change in changes if (change.path, change.new) not in flushed]
 
 
 def advance_base(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> Tree:
-    """The base with the flushed files, except those that the target has reset or that shared commits have changed."""
+    """Return the base with the flushed files applied, except those reset by the target or changed by shared commits."""
     base, _, target = trees
     stored = _find_marks(workspace, session, trees)
     marks = stored.read(workspace.work_db) if stored else {}
@@ -72,7 +69,7 @@ def advance_base(workspace: Workspace, session: CodeSession, trees: sides.Sessio
 
 
 def clear_marks(workspace: Workspace, session: CodeSession, trees: sides.SessionSides) -> None:
-    """Call it in the transaction of a merge or update, after which the sides agree on newer versions."""
+    """Clear the marks in the transaction of a merge or update, after which the sides agree on newer versions."""
     if stored := _find_marks(workspace, session, trees):
         stored.clear(workspace.work_db)
 

@@ -1,4 +1,4 @@
-"""The git worktrees that Cortex makes for sessions: adding, filling and removing them."""
+"""Creating, filling and removing the git worktrees of sessions."""
 
 import filecmp
 import os
@@ -23,25 +23,25 @@ from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Unavailable
 
 _CACHE_FOLDERS = {"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"}
-_UNKEPT_FILES_MAX = 3
-# The repository's hooks do not run. Large trees are checked out on all cores.
+_UNSAVED_FILES_MAX = 3
+# Disable the repository's hooks, and check out large trees on all cores.
 _GIT_OPTIONS = ("-c", f"core.hooksPath={os.devnull}", "-c", "checkout.workers=0")
 
 
 def add_worktree(git: Git, folder: Path, branch: str, commit: str) -> None:
-    """Check a commit out on a new branch."""
+    """Create a worktree for a commit, on a new branch."""
     git.run(*_GIT_OPTIONS, "worktree", "add", "--quiet", "-b", branch, str(folder), commit)
     if find_git_folders(folder) is None:
-        raise Unavailable(f"git could not make a worktree in {folder}", "see what `git worktree add` says")
+        raise Unavailable(f"git could not create a worktree in {folder}", "run `git worktree add` to see the error")
 
 
 def remove_worktree(git: Git, folder: Path) -> None:
-    """Remove a worktree with all that is in it."""
+    """Remove a worktree and everything in it."""
     git.run(*_GIT_OPTIONS, "worktree", "remove", "--force", str(folder))
 
 
 def delete_spare_branch(git: Git, branch: str) -> bool:
-    """Delete a branch if other references hold all its commits. Returns whether it is gone."""
+    """Delete a branch if other references contain all its commits. Return whether the branch is gone."""
     reference = f"refs/heads/{branch}"
     if (commit := git.find_commit(reference)) and _list_references(git, commit) - {reference}:
         git.run(*_GIT_OPTIONS, "branch", "--quiet", "-D", branch)
@@ -67,7 +67,7 @@ def copy_uncommitted(origin: Tree, committed: Tree, folder: Path, submodules: se
 
 
 def have_same_content(one: Path, other: Path) -> bool:
-    """Whether two files exist and are equal."""
+    """Check whether two files exist and are equal."""
     try:
         filecmp.clear_cache()
         return filecmp.cmp(one, other, shallow=False)
@@ -76,12 +76,12 @@ def have_same_content(one: Path, other: Path) -> bool:
 
 
 def find_reason_to_keep(workspace: Workspace, session: CodeSession, tree: DiskTree) -> str | None:
-    """Why the folder of an ended session must not be removed; None if all in it is kept elsewhere."""
+    """Return the reason why an ended session's folder must not be removed, or None if all its content has a copy."""
     git = tree.git
     if git is None:
-        return "git does not run there"
+        return "git cannot be run there"
     if find_unfinished_command(tree) or list_unmerged(tree):
-        return "a merge or rebase of git is unfinished there"
+        return "a git merge or rebase is unfinished there"
     if (git.folders.private / "modules").exists():
         return "its submodules may have commits of their own"
     if tree.head.commit and not tree.head.branch and not _list_references(git, tree.head.commit):
@@ -90,14 +90,14 @@ def find_reason_to_keep(workspace: Workspace, session: CodeSession, tree: DiskTr
         return f"git's index has the only copy of a version of {name_some(staged)}"
     last = sides.open_own_tree(workspace, session)
     changed = {change.path for change in workspace.changes(tree, last)}
-    kept = {".git", *(path for path in tree.files if path not in changed and _has_content(workspace, last, path))}
+    saved = {".git", *(path for path in tree.files if path not in changed and _has_content(workspace, last, path))}
     originals = {workspace.trees.root, workspace.trees.root / session.target}
-    unkept = list(islice(_list_unkept(tree.root, "", kept, originals), _UNKEPT_FILES_MAX))
-    return f"it has files that are kept nowhere else, such as {name_some(unkept)}" if unkept else None
+    unsaved = list(islice(_list_unsaved(tree.root, "", saved, originals), _UNSAVED_FILES_MAX))
+    return f"it has files with no other copy, such as {name_some(unsaved)}" if unsaved else None
 
 
 def _has_content(workspace: Workspace, last: Tree, path: str) -> bool:
-    """Whether the checked-out commit or the work file has a file of the snapshot. It may have been forgotten."""
+    """Check whether the checked-out commit or the workspace database still has a snapshot file's content."""
     entry = last.files[path]
     is_committed = workspace.trees.open_commit(last.head.commit).files.get(path) == entry
     return is_committed or workspace.trees.read_blob(entry.blob) is not None
@@ -114,18 +114,18 @@ def _list_only_staged(git: Git, tree: DiskTree) -> list[str]:
     return [path for path, blob in staged.items() if path not in tree.files or tree.files[path].blob != blob]
 
 
-def _list_unkept(root: Path, folder: str, kept: set[str], originals: set[Path]) -> Iterator[str]:
-    """The files, ignored ones too, that are neither kept, nor a cache or installed, nor a copy of an original."""
+def _list_unsaved(root: Path, folder: str, saved: set[str], originals: set[Path]) -> Iterator[str]:
+    """Yield files, including ignored ones, that are not saved, cached, installed or identical to an original."""
     is_installed = bool(folder) and is_environment(root / folder)
     for file in list_hand_edits(root / folder) if is_installed else sorted((root / folder).iterdir()):
         path = file.relative_to(root).as_posix()
-        if path in kept:
+        if path in saved:
             continue
         if file.is_symlink():
             if not any(file.readlink() == original / path for original in originals):
                 yield paths.printable(path)
         elif file.is_dir():
             is_cache = file.name in _CACHE_FOLDERS or file.suffix == ".egg-info"
-            yield from () if is_cache else _list_unkept(root, path, kept, originals)
+            yield from () if is_cache else _list_unsaved(root, path, saved, originals)
         elif not any(have_same_content(file, original / path) for original in originals):
             yield paths.printable(path)

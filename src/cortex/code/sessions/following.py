@@ -1,4 +1,4 @@
-"""Bringing a target's changes into a session: on request, or by itself under `read_committed`."""
+"""Updating a session with its target's changes, on request or automatically under `read_committed`."""
 
 from collections.abc import Callable, Iterable
 from contextlib import closing
@@ -26,12 +26,12 @@ from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
 
-# For each open tree that follows a target: the revisions of both after its last update.
+# For each open tree that follows a target: its own revision and the target's after the last update.
 _followed: WeakKeyDictionary[Tree, tuple[str, str]] = WeakKeyDictionary()
 
 
 def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
-    """Update a tree that is about to be used, if it is a virtual `read_committed` session. True if it changed."""
+    """Update a tree before use if it is a virtual `read_committed` session. Return whether it changed."""
     session = session_rows.find_by_tree(workspace.work_db, tree) if tree.kind == "virtual" else None
     if session is None or session.isolation != "read_committed" or session.state not in {"active", "merging"}:
         return False
@@ -43,7 +43,7 @@ def follow_target(ctx: JobContext, workspace: Workspace, tree: Tree) -> bool:
 
 
 def update_following_folders(ctx: JobContext, workspace: Workspace, target: str) -> list[str]:
-    """After a merge, update the folders that follow its target, since their agents read them without Cortex."""
+    """Update the session folders that follow a target after a merge, since their agents read them without Cortex."""
     notes = []
     for session in session_rows.list_following_folders(workspace.work_db, target):
         try:
@@ -54,7 +54,7 @@ def update_following_folders(ctx: JobContext, workspace: Workspace, target: str)
 
 
 def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSession) -> list[str]:
-    """Write what merges cleanly into the session, and move its base along for exactly those files."""
+    """Write the files that merge cleanly into the session, and advance its base for exactly those files."""
     opened = sides.open_sides(workspace, session)
     base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
     sides.require_current(session, tree, "update")
@@ -64,12 +64,13 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
     with closing(FileMerger(workspace, ctx.check_cancelled)) as files:
         merged = merge_trees(ContentMerger(workspace, trees, files, MergeDecisions()))
     discarded = sides.list_discarded(workspace, base, tree, changes) if session.folder else []
-    held = _list_held_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
-    merged.tree.take_files(trees.theirs, held)
-    ours.take_files(base, held)
-    # Once the base has moved, the merge could no longer tell that a new use and a removal came from different sides.
-    applied = [file for file in merged.files if held.isdisjoint(file.list_paths())]
-    check_merged_tree(ctx, workspace, trees, MergedTree(merged.tree, applied + _keep_theirs(merged, held)), gates)
+    skipped = _list_skipped_paths(merged, trees.theirs, discarded, partial(_can_copy, workspace, opened))
+    merged.tree.take_files(trees.theirs, skipped)
+    ours.take_files(base, skipped)
+    # Check references now. Once the base has advanced, a later merge cannot tell that a new use and a removal came from
+    # different sides.
+    applied = [file for file in merged.files if skipped.isdisjoint(file.list_paths())]
+    check_merged_tree(ctx, workspace, trees, MergedTree(merged.tree, applied + _keep_theirs(merged, skipped)), gates)
     if gates.open:
         return ["Nothing was updated.", *(f"{conflict.path}: {conflict.reason}." for conflict in gates.open)]
     incoming = compare_files(trees.theirs.files, merged.tree.files)
@@ -84,35 +85,35 @@ def update_from_target(ctx: JobContext, workspace: Workspace, session: CodeSessi
         writes = planning.list_writes(merged.tree, incoming)
         batch = WriteBatch(writes, ctx.caller.actor, FOLLOW_CAUSE, tree.revision, record=record)
         write_files(workspace, tree, batch)
-    waiting = sorted(path for path in held if base.files.get(path) != target.files.get(path))
+    waiting = sorted(path for path in skipped if base.files.get(path) != target.files.get(path))
     return [f"Updated {counted(len(incoming), 'file')}."] + [f"Not updated: {name_some(waiting)}."] * bool(waiting)
 
 
-def _list_held_paths(
+def _list_skipped_paths(
     merged: MergedTree, own: Tree, discarded: Iterable[str], can_copy: Callable[[Tree, str], bool]
 ) -> set[str]:
-    """All paths of the files that conflict, and of those that cannot be copied, such as untracked secrets."""
-    held = set(discarded)
+    """Return the paths of files that conflict or cannot be copied, such as untracked secrets."""
+    skipped = set(discarded)
     for file in merged.files:
         is_incoming = file.path and merged.tree.files[file.path] != own.files.get(file.path)
         is_uncopyable = is_incoming and not can_copy(merged.tree, str(file.path))
         deleted = file.places.theirs if file.path is None else None
         is_only_copy = deleted and not can_copy(own, deleted)
-        if file.is_conflicted or is_uncopyable or is_only_copy or not held.isdisjoint(file.list_paths()):
-            held |= file.list_paths()
-    return held
+        if file.is_conflicted or is_uncopyable or is_only_copy or not skipped.isdisjoint(file.list_paths()):
+            skipped |= file.list_paths()
+    return skipped
 
 
 def _can_copy(workspace: Workspace, trees: sides.SessionSides, source: Tree, path: str) -> bool:
-    """Only a folder can take a secrets file, and only one that git tracks."""
+    """Check whether a file can be copied. A secrets file must be tracked by git, and can only go into a folder."""
     may_be_secret = trees.tree.root and any(is_tracked(workspace, side, path) for side in trees if side)
     return (read_available if may_be_secret else read_shareable)(source, path) is not None
 
 
-def _keep_theirs(merged: MergedTree, held: set[str]) -> list[TrackedFile]:
-    """The held files, as if the target had not touched them."""
+def _keep_theirs(merged: MergedTree, skipped: set[str]) -> list[TrackedFile]:
+    """Return the skipped files as if the target had not changed them."""
     return [
         TrackedFile(file.places._replace(ours=file.places.base), file.places.theirs)
         for file in merged.files
-        if not held.isdisjoint(file.list_paths())
+        if not skipped.isdisjoint(file.list_paths())
     ]

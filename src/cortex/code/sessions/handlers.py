@@ -1,4 +1,4 @@
-"""The handlers of jobs on sessions."""
+"""Job handlers for work sessions."""
 
 import re
 from pathlib import Path
@@ -24,7 +24,7 @@ _CONFLICT_MARKER = re.compile(r"^(<{7}|>{7})( |$)", re.MULTILINE)
 
 
 def list_sessions(ctx: JobContext, job: jobs.ListSessions) -> results.SessionList:
-    """Reads rows only, and no tree."""
+    """List sessions from the database alone, without opening any tree."""
     with open_workspace(ctx, job) as workspace:
         return results.SessionList(
             workspace=workspace.record.name,
@@ -34,13 +34,13 @@ def list_sessions(ctx: JobContext, job: jobs.ListSessions) -> results.SessionLis
 
 
 def show_session(ctx: JobContext, job: jobs.ShowSession) -> results.SessionDetails:
-    """Scans no tree."""
+    """Describe a session without scanning any tree."""
     with opening.open_session(ctx, job) as (workspace, session):
         return opening.describe_session(workspace, session, warn_of_links(session))
 
 
 def show_status(ctx: JobContext, job: jobs.ShowSessionStatus) -> results.SessionChanges:
-    """In a worktree that is no session, the changes count from where it left the main checkout's branch."""
+    """Show a session's changes. In a worktree without a session, compare with its merge base with the main checkout."""
     place = find_target(ctx, job)
     with use_workspace(ctx, place.record) as workspace:
         session = opening.choose_session(ctx, workspace, job.session, place.root)
@@ -48,7 +48,7 @@ def show_status(ctx: JobContext, job: jobs.ShowSessionStatus) -> results.Session
 
 
 def diff_session(ctx: JobContext, job: jobs.DiffSession) -> results.SessionChanges:
-    """The patch from the session's base to its files."""
+    """Return the patch from the session's base to its current files."""
 
     def describe() -> results.SessionChanges:
         trees = base, tree, _ = sides.open_sides(workspace, session)
@@ -60,7 +60,7 @@ def diff_session(ctx: JobContext, job: jobs.DiffSession) -> results.SessionChang
 
 
 def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionDetails:
-    """The time is added to what is left, up to the longest time to live."""
+    """Add to the session's remaining time, up to the maximum time to live."""
     with opening.open_session(ctx, job) as (workspace, session):
         session_guards.require_open(session)
         now = times.now()
@@ -71,7 +71,7 @@ def extend_session(ctx: JobContext, job: jobs.ExtendSession) -> results.SessionD
 
 
 def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionDetails:
-    """The notes say what was updated and what was not."""
+    """Update a session from its target. The notes in the result list what was and was not updated."""
     with opening.open_session(ctx, job) as (workspace, session):
         session_guards.require_running(session)
         return opening.describe_session(
@@ -80,7 +80,7 @@ def update_session(ctx: JobContext, job: jobs.UpdateSession) -> results.SessionD
 
 
 def preview_merge(ctx: JobContext, job: jobs.PreviewMerge) -> results.SessionMerge:
-    """An expired session can be previewed too."""
+    """Preview a merge. This also works for an expired session."""
 
     def describe() -> results.SessionMerge:
         plan = committing.make_plan(ctx, workspace, session, job)
@@ -93,7 +93,7 @@ def preview_merge(ctx: JobContext, job: jobs.PreviewMerge) -> results.SessionMer
 
 
 def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.SessionResolved:
-    """A decision is stored only after a plan has worked with it."""
+    """Resolve a conflict. The decision is stored only after a plan has applied it successfully."""
     resolution = ConflictResolution(job.conflict, "", job.take, ctx.caller.actor, job.text)
     with opening.open_session(ctx, job) as (workspace, session):
         session_guards.require_running(session)
@@ -103,10 +103,10 @@ def resolve_conflict(ctx: JobContext, job: jobs.ResolveConflict) -> results.Sess
             hint = "ids change when a side edits those lines: preview the merge again, with the same strategy"
             raise NotFound(f"the merge of {session.name} has no conflict {job.conflict}", hint)
         if job.take not in conflict.choices:
-            raise Invalid(f"this conflict cannot be resolved by {job.take}", f"take {' or '.join(conflict.choices)}")
+            raise Invalid(f"this conflict cannot be resolved with {job.take}", f"take {' or '.join(conflict.choices)}")
         had_markers = any(_CONFLICT_MARKER.search(text or "") for text in (conflict.ours, conflict.theirs))
         if _CONFLICT_MARKER.search(job.text or "") and not had_markers:
-            raise Invalid("the text has conflict markers", "give the lines as they should be")
+            raise Invalid("the text has conflict markers", "pass the final lines, without markers")
         session_rows.save_resolution(workspace.work_db, session, replace(resolution, path=conflict.path))
         plan = plan._replace(session=session_rows.update_session(workspace.work_db, session, state="merging"))
         return results.SessionResolved(**asdict(reports.describe_plan(workspace, plan, job.limit)))
@@ -123,7 +123,7 @@ def _describe_status(
         return status
     collisions, notes = reports.find_collisions(ctx, workspace, trees)
     if session and (outside := [file.path for file in files if not session_guards.may_write(session, file.path)]):
-        notes.append(f"Outside its write globs, so they will not merge: {name_some(outside)}.")
+        notes.append(f"These files are outside its write globs and will not be merged: {name_some(outside)}.")
     if session and (submodules := find_changed_submodules(trees)):
         notes.append(f"Submodules at another commit, which will not merge: {name_some(list(submodules))}.")
     if untracked := list_untracked(workspace, trees):
@@ -141,7 +141,7 @@ def _open_worktree(workspace: Workspace, root: Path | None) -> sides.SessionSide
 
 
 def _list_own_changes(workspace: Workspace, trees: sides.SessionSides) -> list[PathChange]:
-    """Without the secrets files that were only brought along."""
+    """Return a session's changes, without the secrets files that were only copied from the target."""
     changes = sides.list_changes(workspace, trees.base, trees.tree)
     return [one for one in changes if not (is_secret_file(one.path) and is_copy_of_target(trees, one.path))]
 

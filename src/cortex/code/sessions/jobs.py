@@ -1,4 +1,4 @@
-"""The jobs on sessions. Clients import this module, so it imports nothing heavy."""
+"""Requests for work sessions. Clients import this module, so it imports nothing heavy."""
 
 from typing import Annotated, ClassVar, Literal, TypeVar
 
@@ -19,32 +19,32 @@ ITEMS_DEFAULT = 200
 _Line = Annotated[
     str, Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00\n]*\Z", extra={"form": "one line of text"})
 ]
-# A name is also that of a folder and a branch.
+# A session's name is also used for its folder and its branch.
 _Name = Annotated[
     str,
     Meta(max_length=64, pattern=r"\A[A-Za-z0-9][A-Za-z0-9_-]*\Z", extra={"form": "letters, digits, - and _"}),
 ]
 _Globs = Annotated[list[_Line], Meta(max_length=100)]
 _Ttl = Annotated[int, Meta(ge=1, le=TTL_SECONDS_MAX, description="Seconds until it expires.")]
-_Limit = Annotated[int, Meta(ge=1, le=10_000, description="The most items in a list.")]
+_Limit = Annotated[int, Meta(ge=1, le=10_000, description="Maximum number of items in each list.")]
 _Into = Annotated[_Line, Meta(description="The worktree or virtual tree to merge into.")]
 
-SessionField = Annotated[_Line, Meta(description="The session; else that of this folder, or your only one.")]
-PurposeField = Annotated[str, Meta(max_length=1_000, description="What it is for.")]
-AdoptField = Annotated[bool, Meta(description="Make the worktree that you are in the session.")]
-VirtualField = Annotated[bool, Meta(description="No folder: write with vfs, naming the session as tree.")]
+SessionField = Annotated[_Line, Meta(description="Session (default: this folder's, or your only one).")]
+PurposeField = Annotated[str, Meta(max_length=1_000, description="Purpose of the session.")]
+AdoptField = Annotated[bool, Meta(description="Use the current worktree as the session.")]
+VirtualField = Annotated[bool, Meta(description="Create no folder; write with vfs, passing the session as tree.")]
 StrategyField = Annotated[
     MergeStrategy,
-    Meta(description="Conflicts go to the target with ours, to the session with theirs. force overwrites files."),
+    Meta(description="In a conflict, ours keeps the target and theirs the session. force overwrites files."),
 ]
-CheckField = Annotated[_Line, Meta(description="A command of the project, such as test, that the result must pass.")]
+CheckField = Annotated[_Line, Meta(description="Workspace command, such as test, that the result must pass.")]
 ConflictField = Annotated[_Line, Meta(description="The id of a conflict.")]
 ChoiceField = Annotated[ResolutionChoice, Meta(description="ours is the target, theirs the session.")]
 TextField = Annotated[str, Meta(max_length=1 << 20, description="The lines that replace the conflict.")]
 PathField = Annotated[_Line, Meta(description="Show only this file or folder.")]
 LessonsField = Annotated[
     list[Annotated[str, Meta(min_length=1, max_length=1_000)]],
-    Meta(max_length=10, description="What to know next time, for the session's episode."),
+    Meta(max_length=10, description="Lessons for next time, saved in the session's episode."),
 ]
 KeepOpenField = Annotated[bool, Meta(description="Go on working in the session afterwards.")]
 
@@ -52,24 +52,24 @@ KeepOpenField = Annotated[bool, Meta(description="Go on working in the session a
 class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
     """Start a session: an isolated copy of a tree, with its uncommitted files, to merge later.
 
-    It gets a git worktree of its own. In a plain folder and over the network it is virtual.
+    The session gets its own git worktree. Outside git and over the network, it is virtual (it has no folder).
     """
 
     writes: ClassVar[bool] = True
     free_text: ClassVar[tuple[str, ...]] = ("name", "purpose", "write", "read")
 
-    name: Annotated[_Name, Meta(description="Its name; made up unless given.")] | None = None
+    name: Annotated[_Name, Meta(description="Session name (default: generated).")] | None = None
     purpose: PurposeField = ""
     virtual: VirtualField = False
     adopt: AdoptField = False
-    folder: Annotated[_Line, Meta(description="Where to make its worktree.")] | None = None
+    folder: Annotated[_Line, Meta(description="Folder in which to create the worktree.")] | None = None
     into: _Into | None = None
     isolation: Annotated[
         Isolation,
-        Meta(description="read_committed follows the target; serializable checks at the merge what was read."),
+        Meta(description="read_committed follows the target; serializable checks at merge time for stale reads."),
     ] = "snapshot"
-    write: Annotated[_Globs, Meta(description="Globs that it may change; all unless given.")] = []
-    read: Annotated[_Globs, Meta(description="Further globs that it may read; all unless given.")] = []
+    write: Annotated[_Globs, Meta(description="Globs that the session may change (default: all).")] = []
+    read: Annotated[_Globs, Meta(description="Extra globs that the session may read (default: all).")] = []
     ttl_seconds: _Ttl = TTL_SECONDS_DEFAULT
     link_environments: Annotated[
         bool, Meta(description="Link node_modules and Python environments. An install then changes the originals.")
@@ -77,18 +77,18 @@ class StartSession(TreeJob[results.SessionDetails], frozen=True, kw_only=True):
 
     def check(self) -> None:
         if self.virtual + self.adopt + (self.folder is not None) > 1:
-            raise Invalid("virtual, adopt and folder exclude each other", "give one of them")
+            raise Invalid("virtual, adopt and folder cannot be combined", "specify only one of them")
 
 
 class ListSessions(WorkspaceJob[results.SessionList], frozen=True, kw_only=True):
-    """List the sessions of a workspace, the newest first."""
+    """List the sessions of a workspace, newest first."""
 
     state: Annotated[
         Literal["open", "all", "active", "merging", "merged", "abandoned", "expired"],
-        Meta(description="Which sessions; open ones are neither merged nor abandoned."),
+        Meta(description="Filter by state; open means neither merged nor abandoned."),
     ] = "open"
     limit: _Limit = 50
-    offset: Annotated[int, Meta(ge=0, le=1 << 31, description="How many to skip.")] = 0
+    offset: Annotated[int, Meta(ge=0, le=1 << 31, description="Number of sessions to skip.")] = 0
 
 
 class SessionJob(WorkspaceJob[R], frozen=True, kw_only=True):
@@ -102,7 +102,7 @@ class ShowSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True)
 
 
 class ShowSessionStatus(SessionJob[results.SessionChanges], frozen=True, kw_only=True):
-    """Show what a session changed, and which changes of other sessions and worktrees collide with that."""
+    """Show a session's changes and their collisions with other sessions and worktrees."""
 
     limit: _Limit = ITEMS_DEFAULT
 
@@ -115,7 +115,7 @@ class DiffSession(SessionJob[results.SessionChanges], frozen=True, kw_only=True)
 
 
 class ExtendSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True):
-    """Give a session more time, by default as much as at its start. An expired one becomes active again."""
+    """Extend a session, by default by its initial lifetime. An expired one becomes active again."""
 
     writes: ClassVar[bool] = True
 
@@ -129,7 +129,7 @@ class UpdateSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tru
 
 
 class MergeJob(SessionJob[R], frozen=True, kw_only=True):
-    """A job that works out the merge of a session."""
+    """A job that plans the merge of a session."""
 
     into: _Into | None = None
     strategy: StrategyField = "auto"
@@ -144,22 +144,22 @@ class PreviewMerge(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
 
 
 class MergeSession(MergeJob[results.SessionMerge], frozen=True, kw_only=True):
-    """Merge all of a session into the files of its target, or nothing. It makes no commit."""
+    """Merge a session into its target's files, all or nothing. No commit is created."""
 
     writes: ClassVar[bool] = True
     free_text: ClassVar[tuple[str, ...]] = ("lessons",)
 
     preview: Annotated[bool, Meta(description="Change nothing; a check is still run.")] = False
     check_with: CheckField | None = None
-    expected_revision: Annotated[_Line, Meta(description="Only if the target is at this revision.")] | None = None
-    expected_result: Annotated[_Line, Meta(description="Only if the result has this revision.")] | None = None
+    expected_revision: Annotated[_Line, Meta(description="Fail unless the target is at this revision.")] | None = None
+    expected_result: Annotated[_Line, Meta(description="Fail unless the result has this revision.")] | None = None
     keep_open: KeepOpenField = False
     lessons: LessonsField = []
     lock_tokens: Annotated[list[LockToken], Meta(max_length=100, description="Tokens of locks on the files.")] = []
 
 
 class ResolveConflict(MergeJob[results.SessionResolved], frozen=True, kw_only=True):
-    """Decide one conflict of a session. The decision holds until either side changes those lines."""
+    """Resolve one conflict of a session. The decision applies until either side changes those lines."""
 
     writes: ClassVar[bool] = True
 
@@ -169,7 +169,7 @@ class ResolveConflict(MergeJob[results.SessionResolved], frozen=True, kw_only=Tr
 
     def check(self) -> None:
         if (self.take == "text") != (self.text is not None):
-            raise Invalid("a conflict is resolved either by a choice or by a text", "give one of take and text")
+            raise Invalid("a resolution needs either a choice or a text, but not both", "pass either take or text")
 
 
 class AbandonSession(SessionJob[results.SessionDetails], frozen=True, kw_only=True):
@@ -183,16 +183,17 @@ class AbandonSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tr
 
 
 class CleanSessions(WorkspaceJob[results.SessionCleanup], frozen=True, kw_only=True):
-    """Remove the folders of ended sessions, unless they hold something that is kept nowhere else."""
+    """Remove the folders of ended sessions, unless they contain files with no other copy."""
 
     writes: ClassVar[bool] = True
 
     expired: Annotated[bool, Meta(description="Abandon the expired sessions first.")] = False
     older_than_days: (
-        Annotated[int, Meta(ge=0, le=36_500, description="Also delete sessions that were merged this long ago.")] | None
+        Annotated[int, Meta(ge=0, le=36_500, description="Also delete sessions merged at least this many days ago.")]
+        | None
     ) = None
     force: Annotated[bool, Meta(description="Delete old sessions even if some of their work was not merged.")] = False
 
     def check(self) -> None:
         if self.force and self.older_than_days is None:
-            raise Invalid("force applies only to deleting old sessions", "give older_than_days too")
+            raise Invalid("force applies only to deleting old sessions", "pass older_than_days too")

@@ -1,4 +1,4 @@
-"""What a new folder needs and git does not bring: copies of local settings, and environments."""
+"""Files that a new worktree needs but git does not check out: local settings and environments."""
 
 import fnmatch
 import os
@@ -27,7 +27,7 @@ _SETTINGS_NAMES = (
     ".*-version",
     ".tool-versions",
 )
-# Git names only the folder if all of it is ignored.
+# These are listed explicitly, because git reports only the folder if all of it is ignored.
 _NESTED_SETTINGS = (".claude/settings.local.json", ".codex/config.toml", ".cursor/mcp.json", ".vscode/settings.json")
 _SUGGESTIONS_MAX = 3
 _NODE_INSTALLS = {
@@ -47,7 +47,7 @@ _PIP_ARGUMENTS = {"requirements.txt": "-r requirements.txt", "pyproject.toml": "
 
 
 class LocalFiles(NamedTuple):
-    """Ignored paths of the worktree `source`."""
+    """The settings files and environments that git ignores in the worktree `source`."""
 
     source: Path
     settings: list[str]
@@ -55,21 +55,20 @@ class LocalFiles(NamedTuple):
 
 
 def find_local_files(git: Git) -> LocalFiles:
-    """The local settings and environments of a worktree."""
     source = git.root
     ignored = _list_ignored(git, "--exclude-standard", "--directory")
     settings = {path for path in ignored if _is_settings_file(path)}
     settings.update(path for path in _NESTED_SETTINGS if path.partition("/")[0] in ignored)
-    found = [path for path in ignored if environments.is_environment(source / path)]
+    environment_paths = [path for path in ignored if environments.is_environment(source / path)]
     if (source / INCLUDE_FILE_NAME).is_file():
-        inside = tuple(f"{path}/" for path in found)
+        inside = tuple(f"{path}/" for path in environment_paths)
         included = _list_ignored(git, f"--exclude-from={INCLUDE_FILE_NAME}")
         settings.update(git.select_ignored(path for path in included if not path.startswith(inside)))
-    return LocalFiles(source, sorted(path for path in settings if (source / path).is_file()), found)
+    return LocalFiles(source, sorted(path for path in settings if (source / path).is_file()), environment_paths)
 
 
 def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) -> list[str]:
-    """Fill a session's folder, replacing nothing. Returns what the user should know."""
+    """Copy local files into a session's folder without overwriting anything. Return notes for the user."""
     notes, cloned, missing = _copy_settings(local, folder), [], []
     for path in _list_free(local.environments, folder):
         source, destination = local.source / path, folder / path
@@ -84,7 +83,7 @@ def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) ->
         except (OSError, Unavailable):
             missing.append(path)
     if cloned:
-        notes.append(f"Cloned, so installing packages there leaves the original alone: {name_some(cloned)}.")
+        notes.append(f"Cloned, so installing packages there does not affect the original: {name_some(cloned)}.")
     if missing:
         notes += _explain_missing(folder, missing, link=link)
     return notes + describe_links(folder, local.environments)
@@ -103,7 +102,7 @@ def _explain_missing(folder: Path, missing: list[str], *, link: bool) -> list[st
 
 
 def _suggest_install(folder: Path, environment: Path) -> str:
-    """The command that most likely creates an environment, judging by the files next to it."""
+    """Guess the command that creates an environment, from the files next to it."""
     project, name = folder / environment.parent, shlex.quote(environment.name)
     if environment.name == "node_modules":
         choices, fallback = _NODE_INSTALLS, "npm install"
@@ -117,10 +116,10 @@ def _suggest_install(folder: Path, environment: Path) -> str:
 
 
 def fill_scratch_folder(local: LocalFiles, folder: Path) -> list[str]:
-    """Give a temporary copy the settings and private copies of the environments. Raises OSError and Unavailable."""
+    """Copy the settings and environments into a temporary folder. Raises OSError and Unavailable."""
     notes, paths = _copy_settings(local, folder), environments.PathMap({local.source: folder})
     for path in local.environments:
-        if (folder / path).is_symlink():  # a rule such as `.venv/` ignores no link, so it came with the tree
+        if (folder / path).is_symlink():  # a rule such as `.venv/` does not match a link, so the tree had it
             (folder / path).unlink()
     for path in _list_free(local.environments, folder):
         environments.copy_environment(local.source / path, folder / path, paths, environments.copy_file)
@@ -128,7 +127,7 @@ def fill_scratch_folder(local: LocalFiles, folder: Path) -> list[str]:
 
 
 def describe_links(folder: Path, candidates: Iterable[str]) -> list[str]:
-    """A warning if some of these environments of a folder are shared with another one."""
+    """Return a warning if any of these environments in a folder is shared with another folder."""
     linked = [
         one for one in candidates if environments.is_environment(folder / one) and environments.is_linked(folder, one)
     ]
@@ -140,7 +139,7 @@ def describe_links(folder: Path, candidates: Iterable[str]) -> list[str]:
 
 
 def warn_of_links(session: CodeSession) -> list[str]:
-    """The warning for a session's folder, whoever made its links."""
+    """Return a warning about linked environments in a session's folder, even if Cortex did not create the links."""
     folders = find_git_folders(Path(session.folder)) if session.folder else None
     git = Git(Path(str(session.folder)), folders) if folders else None
     return describe_links(git.root, _list_ignored(git, "--exclude-standard", "--directory")) if git else []
@@ -154,7 +153,7 @@ def _copy_settings(local: LocalFiles, folder: Path) -> list[str]:
             shutil.copy2(local.source / path, folder / path)
             copied.append(path)
         except OSError as error:
-            notes.append(f"{path} could not be brought along ({error.strerror}).")
+            notes.append(f"{path} could not be copied ({error.strerror}).")
     return notes + [f"Copied, and never merged back: {name_some(copied)}."] * bool(copied)
 
 
@@ -164,7 +163,7 @@ def _list_ignored(git: Git, *options: str) -> list[str]:
 
 def _is_settings_file(path: str) -> bool:
     name = path.rpartition("/")[2]
-    if ".tfstate" in name:  # two copies of a state would each claim the same infrastructure
+    if ".tfstate" in name:  # two copies of Terraform state would both claim the same infrastructure
         return False
     return is_secret_file(path) or any(fnmatch.fnmatchcase(name, pattern) for pattern in _SETTINGS_NAMES)
 

@@ -1,4 +1,4 @@
-"""From a job to its session."""
+"""Finding and locking the session that a job refers to."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,26 +22,28 @@ from cortex.errors import Invalid, NotFound
 
 @contextmanager
 def lock_sessions(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspace]:
-    """A workspace in which no other process starts, merges or ends a session meanwhile."""
+    """Yield a workspace while preventing other processes from starting, merging or ending its sessions."""
     with use_workspace(ctx, record) as workspace, hold_lock(workspace.folder / "sessions.lock", ctx.progress):
         yield workspace
 
 
 @contextmanager
 def open_session(ctx: JobContext, job: SessionJob[Any]) -> Iterator[tuple[Workspace, CodeSession]]:
-    """The job's session, under the lock if the job writes."""
+    """Yield the job's workspace and session. Hold the sessions lock if the job writes."""
     place = find_target(ctx, job)
     with (lock_sessions if job.writes else use_workspace)(ctx, place.record) as workspace:
         session = choose_session(ctx, workspace, job.session, place.root)
         if session is None:
             names = name_some([other.name for other in session_rows.list_sessions(workspace.work_db, "open", 3)])
             hint = f"name one, such as {names}" if names else "start one with `cortex session start`"
-            raise NotFound("this folder is no session", f"{hint}, or adopt a worktree with `session start --adopt`")
+            raise NotFound(
+                "this folder does not belong to a session", f"{hint}, or adopt a worktree with `session start --adopt`"
+            )
         yield workspace, session
 
 
 def choose_session(ctx: JobContext, workspace: Workspace, name: str | None, root: Path | None) -> CodeSession | None:
-    """The named session; else that of the caller's worktree; in the main checkout, the caller's only open one."""
+    """Return the named session, or that of the caller's worktree, or (in the main checkout) the caller's only one."""
     if name is not None:
         session = session_rows.find_session(workspace.work_db, name) or session_rows.find_by_folder(
             workspace.work_db, name
@@ -56,7 +58,7 @@ def choose_session(ctx: JobContext, workspace: Workspace, name: str | None, root
 
 
 def open_named_target(ctx: JobContext, workspace: Workspace, name: str) -> Tree:
-    """The refreshed tree that a job's `into` names."""
+    """Open and refresh the tree that a job's `into` names."""
     if ctx.caller.folder and name.startswith((".", "~", "/")):
         name = str(expand_folder(name, Path(ctx.caller.folder)))
     session = session_rows.find_session(workspace.work_db, name)
@@ -72,12 +74,12 @@ def open_named_target(ctx: JobContext, workspace: Workspace, name: str) -> Tree:
 
 
 def is_writable(tree: Tree) -> bool:
-    """Whether a session can be merged into a tree."""
+    """Check whether a session can be merged into a tree."""
     return tree.root is not None or (isinstance(tree, VirtualTree) and tree.row.kind == "virtual")
 
 
 def describe_session(workspace: Workspace, session: CodeSession, notes: list[str]) -> SessionDetails:
-    """A session as it is now."""
+    """Describe a session's current state, read again from the database."""
     return SessionDetails(
         workspace=workspace.record.name,
         session=session_rows.read_again(workspace.work_db, session),

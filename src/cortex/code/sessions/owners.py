@@ -1,4 +1,4 @@
-"""Who may end a session or drop a named tree. The API key decides, since a caller can choose any agent name."""
+"""Ownership of sessions and named trees. It is based on the API key, since a caller can choose any agent name."""
 
 from cortex.code.jobs import JobCaller
 from cortex.code.model import CodeSession
@@ -7,7 +7,7 @@ from cortex.code.workspaces import session_rows
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 
-_HINT = "use the API key that created it, or one with the scope admin"
+_HINT = "use the API key that created it, or one with the admin scope"
 
 
 def save_session_owner(tx: Tx, caller: JobCaller, session: CodeSession) -> None:
@@ -17,13 +17,13 @@ def save_session_owner(tx: Tx, caller: JobCaller, session: CodeSession) -> None:
 
 
 def save_tree_owner(tx: Tx, caller: JobCaller, tree: StoredTree) -> None:
-    """Record the API key that made a snapshot, fork or source."""
+    """Record the API key that created a snapshot, fork or source."""
     if caller.api_key:
         tx.execute("INSERT INTO tree_owner VALUES (?, ?)", (tree.id, caller.api_key))
 
 
 def may_end(db: Tx, caller: JobCaller, session: CodeSession) -> bool:
-    """Whether the caller may abandon or delete a session."""
+    """Check whether the caller may abandon or delete a session."""
     api_key = db.execute("SELECT api_key FROM session_owner WHERE session = ?", (session.id,)).get
     return _is_owner_or_admin(caller, api_key, session.agent) or was_merged_completely(db, session)
 
@@ -42,11 +42,11 @@ def require_tree_owner(db: Tx, caller: JobCaller, tree: StoredTree) -> None:
 
 
 def was_merged_completely(db: Tx, session: CodeSession) -> bool:
-    """A decision on a conflict may have dropped lines that only the session has."""
+    """Check whether a session merged without decisions or overwrites, either of which may have dropped lines."""
     merges = session_rows.list_merges(db, session)
     return session.state == "merged" and not any(merge.decisions or merge.overwritten for merge in merges)
 
 
 def _is_owner_or_admin(caller: JobCaller, api_key: str | None, agent: str | None) -> bool:
-    """A key that an admin bound to an agent owns that agent's work, so that keys can be rotated."""
+    """Check ownership. An API key bound to an agent owns all of that agent's work, so that keys can be rotated."""
     return caller.is_admin or api_key == caller.api_key or (agent is not None and agent == caller.key_agent)

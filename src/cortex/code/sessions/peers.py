@@ -1,4 +1,4 @@
-"""The other trees in which work goes on, each with what it changed since it parted from ours."""
+"""Peers: the other active trees of a workspace, each with its changes since it diverged from ours."""
 
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
@@ -17,7 +17,7 @@ from cortex.code.workspaces.workspace import Workspace
 
 
 class PeerTree(NamedTuple):
-    """Another tree. `base` and `tree` serve only to read the blobs of `changes`; `open` gives the whole tree."""
+    """Another tree. `base` and `tree` are only for reading the blobs of `changes`; `open` returns the complete tree."""
 
     name: str
     session: CodeSession | None
@@ -30,9 +30,9 @@ class PeerTree(NamedTuple):
 def list_peers(
     workspace: Workspace, tree: Tree, paths: Collection[str], limit: int, *, whole: bool
 ) -> Iterator[PeerTree]:
-    """The target of our session, then up to `limit` worktrees and as many virtual sessions, the most active ones.
+    """Yield our session's target, then the `limit` most active worktrees and as many virtual sessions.
 
-    Only changes of `paths` are listed, unless `whole` is set. Sessions that wrote nothing are never looked at.
+    Only changes to `paths` are listed, unless `whole` is set. Sessions that wrote nothing are skipped.
     """
     db, wanted = workspace.work_db, None if whole else paths
     own, target = session_rows.find_by_tree(db, tree), None
@@ -53,7 +53,7 @@ def list_peers(
 
 
 def make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[str] | None = None) -> PeerTree:
-    """An open tree as a peer, with its changes of these paths or of all."""
+    """Wrap an open tree as a peer, with its changes to `paths` (default: all)."""
     if paths is None:
         changes = sides.list_changes(workspace, base, tree)
     else:
@@ -65,7 +65,7 @@ def make_peer(workspace: Workspace, base: Tree, tree: Tree, paths: Collection[st
 
 
 def list_changed_units(workspace: Workspace, base: Tree, tree: Tree, change: PathChange) -> list[UnitChange]:
-    """The units that differ in a changed file; none if its new version cannot be parsed."""
+    """Return the symbols that differ in a changed file, or nothing if its new version cannot be parsed."""
     old = workspace.units_of(base, change.path, change.old.blob) if change.old else []
     new = workspace.units_of(tree, change.path, change.new.blob) if change.new else []
     return [] if change.new and not new else compare_units(change.path, old, new)
@@ -80,7 +80,7 @@ def _find_base(workspace: Workspace, tree: Tree, sibling: Tree) -> Tree | None:
 
 
 def _make_virtual_peer(workspace: Workspace, session: CodeSession, reader: Tree) -> PeerTree:
-    """Built from the session's rows, so its cost does not grow with the tree. Any tree can read stored blobs."""
+    """Build a peer from a session's rows alone, so that tree size does not matter. `reader` only reads stored blobs."""
     store, row = workspace.store, sides.get_stored_tree(workspace, session.name)
     changes = store.list_changes(replace(row, base=sides.get_base_row(workspace, session).base))
     return PeerTree(session.name, session, changes, reader, reader, partial(store.open_tree, row))

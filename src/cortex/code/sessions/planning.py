@@ -1,4 +1,4 @@
-"""Working out the merge of a session, without changing anything."""
+"""Planning the merge of a session, without changing anything."""
 
 from collections.abc import Iterable
 from contextlib import closing
@@ -28,7 +28,7 @@ from cortex.errors import Conflict, Invalid, NotFound
 
 
 class MergePlan(NamedTuple):
-    """What a merge would do to `target`. `offered` is the part of the session that takes part in it."""
+    """The effect that a merge would have on `target`. `offered` is the base plus the session's changes to be merged."""
 
     session: CodeSession
     trees: sides.SessionSides
@@ -46,14 +46,16 @@ class MergePlan(NamedTuple):
 def plan_merge(
     ctx: JobContext, workspace: Workspace, session: CodeSession, into: Tree | None, decisions: MergeDecisions
 ) -> MergePlan:
-    """The merge of a session into its target, or into another tree."""
+    """Plan the merge of a session into its target, or into another tree."""
     opened = sides.open_sides(workspace, session, into)
     base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
     target = into or require_target(session, opened.target)
     if target is tree:
         raise Invalid("a session cannot be merged into itself", "name another tree")
     if (owner := session_rows.find_by_tree(workspace.work_db, target)) and owner.ended_at:
-        raise Conflict(f"the target {owner.name} is a session that was {owner.state}", "name another with into")
+        raise Conflict(
+            f"the target {owner.name} is a session that was {owner.state}", "choose another target with `into`"
+        )
     sides.require_current(session, tree, "merge")
     for side in (tree, target):
         require_finished(side, "merge")
@@ -84,19 +86,21 @@ def plan_merge(
 
 
 def require_target(session: CodeSession, target: Tree | None) -> Tree:
-    """The session's own target, unless it is gone or has another branch checked out by now."""
+    """Return the session's own target. Raises if it is gone or now has another branch checked out."""
     if target is None or target.kind == "commit":
-        raise NotFound(f"the target {session.target} of {session.name} is not checked out", "name another with into")
+        raise NotFound(
+            f"the target {session.target} of {session.name} is not checked out", "choose another target with `into`"
+        )
     if session.target_branch not in {None, target.head.branch}:
         raise Conflict(
             f"{target.root} is no longer on {session.target_branch}, from which {session.name} started",
-            "switch back, or name it with into to merge there anyway",
+            "switch back, or pass it as `into` to merge there anyway",
         )
     return target
 
 
 def list_writes(result: Tree, changes: Iterable[PathChange]) -> list[FileWrite]:
-    """The writes that make these changes. A new file expects version 0, so that it never replaces an ignored one."""
+    """Return the writes for these changes. A new file expects version 0, so that it never replaces an ignored one."""
     return [
         FileWrite(change.path, result.read(change.path), change.new.mode, None if change.old else 0)
         if change.new
@@ -124,12 +128,12 @@ def _decide_changes(
     selected: SelectedChanges,
     decisions: MergeDecisions,
 ) -> list[PathChange]:
-    """The changes that are merged. Any other is left out only by a decision."""
+    """Return the changes to merge. Every other change becomes a conflict, so that none is dropped silently."""
     for change in selected.secrets:
         reason = "git does not track this secrets file; change it in the target yourself, or leave it out with ours"
         decisions.decide(change.path, "secret", reason, change, choices=("ours",))
     for change in selected.unreadable:
-        reason = "the file is too large or no longer kept; copy it to the target yourself, or leave it out"
+        reason = "the file is too large or no longer stored; copy it to the target yourself, or leave it out"
         decisions.decide(change.path, "unreadable", reason, change, choices=("ours",))
     changes, unconfirmed = [], set(sides.list_unconfirmed(workspace, session, trees.tree))
     for change in selected.carried:
@@ -146,7 +150,7 @@ def _decide_changes(
 
 
 def _check_git_index(workspace: Workspace, trees: sides.SessionSides, decisions: MergeDecisions) -> None:
-    """These changes would replace or remove entries of the target's index, which may hold staged work."""
+    """Add conflicts for changes that would alter entries in the target's git index, which may hold staged work."""
     for path, commit in find_changed_submodules(trees).items():
         change = f"set this submodule to {commit[:12]}" if commit else "removed this submodule"
         reason = f"the session {change}; do the same in the target with git, or leave it out with ours"
@@ -157,7 +161,10 @@ def _check_git_index(workspace: Workspace, trees: sides.SessionSides, decisions:
 
 
 def list_stale_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree]) -> list[str]:
-    """Reads in a folder cannot be seen, so there all that the session may read counts as read."""
+    """Return the files that the session read and the target then changed.
+
+    Reads in a folder cannot be observed, so there every file that the session may read counts as read.
+    """
     reads = session_rows.list_reads(workspace.work_db, session)
     stale = {path for path, is_outdated in reads.items() if is_outdated}
     for change in compare_files(trees.base.files, trees.ours.files):
@@ -179,7 +186,10 @@ def _check_reads(workspace: Workspace, session: CodeSession, trees: Three[Tree],
 def _protect_uncommitted(
     workspace: Workspace, trees: Three[Tree], changes: list[PathChange], decisions: MergeDecisions
 ) -> Tree:
-    """Ask before work is undone that the session found uncommitted. Returns a base in which it is a change of ours."""
+    """Add a conflict for each file in which the session undid uncommitted work of the target.
+
+    Return a base against which that work counts as a change of ours, so that the merge keeps it.
+    """
     base, committed = DraftTree(trees.base), workspace.trees.open_commit(trees.base.head.commit)
     discarded = sides.list_discarded(workspace, trees.base, trees.theirs, changes)
     renamed = find_renames(trees.base, trees.theirs, changes) if discarded else {}

@@ -1,4 +1,4 @@
-"""The last files of a session whose folder was removed: what Cortex saw there, and what was committed afterwards."""
+"""Reconstruction of a session's files after its folder was removed, from recorded versions and later commits."""
 
 from typing import NamedTuple
 
@@ -14,26 +14,26 @@ from cortex.code.workspaces.workspace import Workspace
 
 
 class LastFiles(NamedTuple):
-    """`tree` exists only in memory."""
+    """The reconstructed files of a removed folder. `tree` exists only in memory."""
 
     tree: Tree
-    # Files that were deleted last, perhaps by the removal itself, and are put back.
+    # Files that are restored, because their deletion came last and may have been part of removing the folder.
     put_back: list[str]
-    # Files that are taken from commits which Cortex did not see being made.
+    # Files taken from commits that were made while Cortex was not watching.
     committed: list[str]
-    # Uncommitted changes that Cortex saw before such commits or before it stopped watching. They may be outdated.
+    # Uncommitted changes that Cortex recorded before such commits or before it stopped watching. They may be outdated.
     unconfirmed: list[str]
     was_unwatched: bool
 
 
 def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredTree) -> LastFiles:
-    """Work out what a removed folder held."""
     store, row = workspace.store, rows.find_tree(workspace.work_db, str(session.folder))
     seen, started = store.open_tree(row or base), store.read_listing(base.base)
     tree = Tree("", seen.name, "virtual", seen.read_blob)
     tree.head = seen.head
     tree.copy_files(seen)
-    # A merge would delete them in the target. Committed files that were missing from the start stay missing.
+    # Restore the files deleted with the folder, or a merge would delete them in the target. Committed files that were
+    # missing from the start stay missing.
     taken = store.select_taken_by_removal(row) if row else {}
     put_back = sorted(path for path, version in taken.items() if path in started or version.cause != "base")
     tree.apply([PathChange(path, None, taken[path].entry) for path in put_back])
@@ -50,14 +50,14 @@ def rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredT
 
 
 def _was_unwatched(workspace: Workspace, session: CodeSession, row: StoredTree | None) -> bool:
-    """Whether the watcher has paused since the last change that was seen in the folder."""
+    """Check whether the watcher has paused since the last recorded change in the folder."""
     gap = coverage.read_gap(workspace.folder)
     seen_at = row and workspace.work_db.execute("SELECT max(at) FROM version WHERE tree = ?", (row.id,)).get
     return gap.until > (seen_at or session.started_at) if gap.until else gap.since is not None
 
 
 def _apply_commits(workspace: Workspace, tree: Tree, row: StoredTree | None, base: StoredTree, tip: str) -> list[str]:
-    """Bring the last seen files up to the commit `tip`. Returns the paths that this changes."""
+    """Update the last recorded files to the commit `tip`. Return the paths that changed."""
     git = workspace.trees.git
     assert git is not None
     before = workspace.trees.open_commit(git.find_commit(tree.head.commit or "") or base.commit).files
@@ -73,7 +73,7 @@ def _apply_commits(workspace: Workspace, tree: Tree, row: StoredTree | None, bas
 
 
 def _find_last_commit(git: Git, session: CodeSession, row: StoredTree | None) -> str | None:
-    """The folder's HEAD, which git keeps after `rm -r`; else the tip of the branch that it was last seen on."""
+    """Return the folder's HEAD, which git keeps after `rm -r`, or else the tip of its last known branch."""
     common = git.folders.common
     for name in git_layout.list_linked_names(common):
         if str(git_layout.read_linked_root(common / "worktrees" / name)) == session.folder:
@@ -86,7 +86,7 @@ def _find_last_commit(git: Git, session: CodeSession, row: StoredTree | None) ->
 
 
 def _was_edited_after(workspace: Workspace, row: StoredTree, change: PathChange, commit_second: int) -> bool:
-    """Whether the last version seen is newer than the commit. Git's times have whole seconds only."""
+    """Check whether the last recorded version is newer than the commit. Git's times have whole seconds only."""
     versions = rows.list_file_versions(workspace.work_db, row.id, change.path)
     if not versions or versions[0].entry == change.old:
         return False

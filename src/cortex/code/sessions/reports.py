@@ -1,4 +1,4 @@
-"""Changed files, collisions and planned merges as answers show them."""
+"""Conversion of changed files, collisions and merge plans into response values."""
 
 import time
 from collections.abc import Sequence
@@ -23,15 +23,15 @@ from cortex.code.workspaces.access import OpenedTree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import NotFound
 
-# How many worktrees, and how many virtual sessions, a status compares with.
+# A status compares with at most this many worktrees, and this many virtual sessions.
 PEERS_MAX = 50
 TEXT_CHARS_MAX = 20_000
-# A status may take this many times as long as a question.
+# A status may take this many times the deadline of an ordinary query.
 _DEADLINE_FACTOR = 5
 
 
 def describe_files(old: Tree, new: Tree, changes: Sequence[PathChange], top: str = "") -> list[SessionFile]:
-    """The changed files at or below `top`, with each rename as one."""
+    """Describe the changed files at or below `top`. A rename is one entry."""
     renames = find_renames(old, new, changes)
     sources = {path: source for source, path in renames.items()}
     files = [
@@ -45,7 +45,7 @@ def describe_files(old: Tree, new: Tree, changes: Sequence[PathChange], top: str
 
 
 def add_patches(old: Tree, new: Tree, files: Sequence[SessionFile]) -> list[SessionFile]:
-    """The first files with their patches, as many as fit into an answer."""
+    """Add patches to the files, and stop once the size limit of a response is reached."""
     patched, size = [], 0
     for file in files:
         patch = format_patch(_make_side(old, file.old_path or file.path), _make_side(new, file.path))
@@ -56,7 +56,7 @@ def add_patches(old: Tree, new: Tree, files: Sequence[SessionFile]) -> list[Sess
 
 
 def add_units(workspace: Workspace, old: Tree, new: Tree, file: SessionFile) -> SessionFile:
-    """A file with its changed units."""
+    """Return the file with its changed symbols added."""
     change = PathChange(file.path, old.files.get(file.old_path or file.path), new.files.get(file.path))
     units = peers.list_changed_units(workspace, old, new, change)
     return replace(file, units=[unit.describe() for unit in units if unit.unit.qualified_name])
@@ -65,7 +65,7 @@ def add_units(workspace: Workspace, old: Tree, new: Tree, file: SessionFile) -> 
 def find_collisions(
     ctx: JobContext, workspace: Workspace, trees: sides.SessionSides, *, only_target: bool = False
 ) -> tuple[list[SessionCollision], list[str]]:
-    """The collisions of all that a tree changed, the most urgent first, and what limited the search."""
+    """Return the collisions of a tree's changes, most urgent first, and notes on any limits that the search hit."""
     base, tree, target = trees
     if base.revision == tree.revision or (only_target and target and target.revision == base.revision):
         return [], []
@@ -75,26 +75,31 @@ def find_collisions(
     units = [
         unit for file in inquiry.until_deadline(files) for unit in peers.list_changed_units(workspace, base, tree, file)
     ]
-    search, paths, found = CollisionSearch(inquiry, units, []), {file.path for file in files}, []
+    search, paths, collisions = CollisionSearch(inquiry, units, []), {file.path for file in files}, []
     others = peers.list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)
     compared = 0
     for peer in inquiry.until_deadline(
         [peers.make_peer(workspace, base, target)] if only_target and target else others
     ):
         by_units = search.compare(peer, [unit for unit in units if unit.kind != "added"])
-        found += by_units + _find_shared_files(peer, tree, paths, by_units)
+        collisions += by_units + _find_shared_files(peer, tree, paths, by_units)
         compared += 1
     if inquiry.partial or compared >= PEERS_MAX:
         inquiry.notes.append(f"There may be more collisions: only the {compared} most active trees were compared.")
-    return [collision.describe() for collision in sorted(found, key=lambda one: (one.urgency, one.peer))], inquiry.notes
+    return [
+        collision.describe() for collision in sorted(collisions, key=lambda one: (one.urgency, one.peer))
+    ], inquiry.notes
 
 
 def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = "") -> SessionMerge:
-    """A plan without collisions. Call it before the target changes. The conflicts of the file `top` are not cut."""
+    """Describe a plan, without collisions. Call this before the target changes.
+
+    Conflict texts are truncated, except those of the file `top`.
+    """
     files, decisions = describe_files(plan.target, plan.result, plan.changes, top), plan.decisions
     conflicts, resolved = (
-        [one if one.path == top else one.abridge(TEXT_CHARS_MAX) for one in found if is_at_or_below(one.path, top)]
-        for found in (decisions.open, decisions.resolved)
+        [one if one.path == top else one.abridge(TEXT_CHARS_MAX) for one in group if is_at_or_below(one.path, top)]
+        for group in (decisions.open, decisions.resolved)
     )
     return SessionMerge(
         workspace=workspace.record.name,
@@ -110,7 +115,7 @@ def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = 
         resolved=resolved[:limit],
         stale=decisions.list_stale()[:limit],
         omitted=sum(len(items[limit:]) for items in (files, conflicts, resolved)),
-        notes=plan.notes + [f"Overwrites the target's changes of {path}." for path in plan.overwritten[:limit]],
+        notes=plan.notes + [f"Overwrites the target's changes to {path}." for path in plan.overwritten[:limit]],
     )
 
 
@@ -134,5 +139,5 @@ def _make_side(tree: Tree, path: str) -> PatchSide:
 def _read_text(tree: Tree, path: str) -> str | None:
     content = read_shareable(tree, path) if path in tree.files else b""
     if content is None:
-        raise NotFound("the content is secret, too large or no longer kept")
+        raise NotFound("the content is secret, too large or no longer stored")
     return decode_text(content)

@@ -13,12 +13,12 @@ from cortex.code.model import (
     SessionMergeRecord,
 )
 
-# In the order of their urgency. `calls`: our unit calls theirs. `called_by`: theirs uses ours.
+# The most urgent comes first. `calls`: our symbol calls theirs. `called_by`: their symbol uses ours.
 CollisionRelation: TypeAlias = Literal["same_unit", "calls", "called_by", "same_file"]
 
 
 class SessionDetails(Struct, frozen=True, kw_only=True):
-    """A session with its merges. `notes` say what the operation did beside the obvious, or could not do."""
+    """A session with its merges. `notes` report side effects of the operation, and anything that it could not do."""
 
     workspace: str
     session: CodeSession
@@ -27,7 +27,7 @@ class SessionDetails(Struct, frozen=True, kw_only=True):
 
 
 class SessionList(Struct, frozen=True, kw_only=True):
-    """Sessions, the newest first. `total` includes those beyond the limit."""
+    """Sessions, newest first. `total` includes those beyond the limit."""
 
     workspace: str
     sessions: list[CodeSession]
@@ -35,7 +35,7 @@ class SessionList(Struct, frozen=True, kw_only=True):
 
 
 class SessionFile(Struct, frozen=True, kw_only=True):
-    """A changed file. Only a status has `units`, and only a diff or a preview that was asked for it has `patch`."""
+    """A changed file. `units` is set only in a status, and `patch` only in a diff or a preview with patches."""
 
     path: str
     change: Literal["added", "modified", "deleted", "renamed"]
@@ -45,7 +45,7 @@ class SessionFile(Struct, frozen=True, kw_only=True):
 
 
 class SessionCollision(Struct, frozen=True, kw_only=True):
-    """A change in another tree that may not fit one of ours. Units are addresses, such as `pay.py:charge`."""
+    """A change in another tree that may be incompatible with ours. Symbols are addresses, such as `pay.py:charge`."""
 
     tree: str
     agent: str | None
@@ -56,7 +56,7 @@ class SessionCollision(Struct, frozen=True, kw_only=True):
 
 
 class SessionChanges(Struct, frozen=True, kw_only=True):
-    """What a session changed. `session` is None in a worktree that is none. `omitted` counts items beyond the limit."""
+    """A session's changes. `session` is None in a worktree without one. `omitted` counts items beyond the limit."""
 
     workspace: str
     project: str
@@ -68,7 +68,7 @@ class SessionChanges(Struct, frozen=True, kw_only=True):
 
 
 class MergeCheck(Struct, frozen=True, kw_only=True):
-    """How a command of the project ended on the merged tree, with the end of its output."""
+    """The result of a check command on the merged tree, with the end of its output."""
 
     command: str
     passed: bool
@@ -76,10 +76,10 @@ class MergeCheck(Struct, frozen=True, kw_only=True):
 
 
 class SessionMerge(Struct, frozen=True, kw_only=True):
-    """A merge or its preview. `ok` says that nothing stands in its way, `merged` that the target was changed.
+    """A merge or its preview. `ok` is true if nothing blocks it, and `merged` if the target was changed.
 
-    `files` are the changes to the target, which lead from `target_revision` to `result_revision`. `conflicts` are the
-    open ones. `stale` are decisions that no longer apply, because a side has changed those lines since.
+    `files` are the changes that take the target from `target_revision` to `result_revision`. `conflicts` lists the open
+    conflicts. `stale` lists decisions that no longer apply, because a side has since changed those lines.
     """
 
     workspace: str
@@ -102,18 +102,18 @@ class SessionMerge(Struct, frozen=True, kw_only=True):
 
 
 class SessionResolved(SessionMerge, frozen=True, kw_only=True):
-    """The preview after a decision."""
+    """The merge preview after a conflict was resolved."""
 
     @property
     def exit_code(self) -> int:
-        """The command succeeded, even if other conflicts are open."""
+        """Always 0, because the resolution succeeded even if other conflicts are open."""
         return 0
 
 
 class SessionCleanup(Struct, frozen=True, kw_only=True):
-    """The folders that were removed, and how many sessions were deleted. `notes` say why others stay.
+    """The folders that were removed, and the number of deleted sessions. `notes` explain why others remain.
 
-    `refused` are the sessions that the request covered, but that the caller's API key may not end.
+    `refused` lists the sessions that matched the request, but that the caller's API key may not end.
     """
 
     removed: list[str]
@@ -123,12 +123,12 @@ class SessionCleanup(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """The command fails if it had to skip sessions."""
+        """1 if any session had to be skipped, otherwise 0."""
         return int(bool(self.refused))
 
 
 class SessionStep(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The answer of the tool `cortex_session`. The action decides which one of the fields is set."""
+    """The result of the `cortex_session` tool. Exactly one field is set, depending on the action."""
 
     details: SessionDetails | None = None
     listing: SessionList | None = None

@@ -1,4 +1,4 @@
-"""The project's commands `setup` and `teardown`, which look after what a folder needs beyond its files."""
+"""The workspace commands `setup` and `teardown`, which prepare and clean up a session's folder."""
 
 from pathlib import Path
 from typing import Literal
@@ -14,14 +14,14 @@ _OUTPUT_CHARS_MAX = 300
 
 
 def list_variables(session: CodeSession) -> dict[str, str]:
-    """What a command learns of its session. No two sessions have the same id, so ports can be derived from it."""
+    """Return the environment variables for a command. The id is unique, so scripts can derive ports from it."""
     return {"SESSION_NAME": session.name, "SESSION_ID": str(session.id)}
 
 
 def run_folder_script(
     ctx: JobContext, record: WorkspaceRecord, session: CodeSession, name: Literal["setup", "teardown"]
 ) -> list[str]:
-    """Run the command in the session's folder, if the workspace has it, and say how that went."""
+    """Run the command in the session's folder, if the workspace defines it, and return notes on the outcome."""
     assert session.folder is not None
     try:
         with use_workspace(ctx, record) as workspace:

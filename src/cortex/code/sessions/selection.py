@@ -1,4 +1,4 @@
-"""Which changes of a session a merge or flush can carry."""
+"""Selection of the session changes that a merge or flush can apply."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -13,18 +13,17 @@ from cortex.code.workspaces.workspace import Workspace
 
 
 class SelectedChanges(NamedTuple):
-    """A session's changes by what becomes of them. Those that the target has already are in none of the lists."""
+    """A session's changes, grouped by how they are handled. Changes that the target already has are omitted."""
 
     carried: list[PathChange]
-    # Of secrets files that git does not track. No other copy exists of what they would overwrite.
+    # Changes to secrets files that git does not track. They would overwrite the only copy of the target's version.
     secrets: list[PathChange]
     unreadable: list[PathChange]
-    # New paths in the session's index, which the target has to track even if it ignores them.
+    # New paths in the session's git index, which the target has to track even if it ignores them.
     added_to_git: list[str]
 
 
 def select_changes(workspace: Workspace, trees: SessionSides, changes: Sequence[PathChange]) -> SelectedChanges:
-    """Sort the changes of a session."""
     selected, (base, tree, target) = SelectedChanges([], [], [], []), trees
     moved = {one.old.blob for one in changes if one.old and not one.new and is_tracked(workspace, base, one.path)}
     for change in changes:
@@ -49,6 +48,6 @@ def select_changes(workspace: Workspace, trees: SessionSides, changes: Sequence[
 
 
 def is_copy_of_target(trees: SessionSides, path: str) -> bool:
-    """Whether a file on disk equals the target's. Ignored and oversized files are brought along, but are in no base."""
+    """Check whether a file on disk equals the target's. Copies of ignored or oversized files are not in the base."""
     own, other = trees.tree.root, trees.target.root if trees.target else None
     return own is not None and other is not None and have_same_content(own / path, other / path)

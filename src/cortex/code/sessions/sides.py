@@ -1,4 +1,4 @@
-"""The three trees of a session: its own, its target, and the base from which both count their changes."""
+"""The three trees of a session: its own, its target, and the base that both are compared with."""
 
 import os
 from collections import Counter
@@ -34,7 +34,7 @@ _LINE_MERGE_SECONDS_MAX = 2
 
 
 class SessionSides(NamedTuple):
-    """Refreshed trees. There is no target if it is gone, or if the session has ended."""
+    """The refreshed trees of a session. `target` is None if it is gone or the session has ended."""
 
     base: Tree
     tree: Tree
@@ -42,7 +42,7 @@ class SessionSides(NamedTuple):
 
 
 def open_sides(workspace: Workspace, session: CodeSession, into: Tree | None = None) -> SessionSides:
-    """The trees of a session; `into` replaces its target."""
+    """Open the trees of a session. `into` overrides its target."""
     tree, base = open_own_tree(workspace, session), workspace.store.open_base(get_base_row(workspace, session))
     target = into or (None if session.ended_at else open_target(workspace, session.target))
     if target and session.kind != "virtual":
@@ -51,7 +51,7 @@ def open_sides(workspace: Workspace, session: CodeSession, into: Tree | None = N
 
 
 def name_snapshot(session: CodeSession, role: Literal["base", "last"]) -> str:
-    """The name of the stored tree with a session's base, or with the last state of its folder."""
+    """Return the name of the stored tree for a session's base, or for the last state of its folder."""
     return f"sessions/{session.id}/{role}"
 
 
@@ -64,12 +64,12 @@ def save_snapshot(workspace: Workspace, session: CodeSession, role: Literal["bas
 
 
 def _list_secrets_files(workspace: Workspace, row: StoredTree, tree: Tree) -> None:
-    """Add the blob ids of uncommitted secrets files to a snapshot. A merge needs them to tell who changed one."""
+    """Add the blob ids of uncommitted secrets files to a snapshot. A merge uses them to see which side changed one."""
     listed = Tree("", "", "virtual", tree.read_blob)
     listed.replace_files(dict(workspace.store.read_listing(row.base)))
     listed.apply([change for change in compare_files(listed.files, tree.files) if not _is_oversized(tree, change.path)])
     store_listing(workspace.work_db, listed)
-    # Without an origin revision, no fork reuses this listing, whose contents are not all kept.
+    # Clear the origin revision so that no fork reuses this listing, since some of its content is not stored.
     update = "UPDATE tree SET base = ?1, revision = ?1, origin_revision = NULL WHERE id = ?2"
     workspace.work_db.execute(update, (listed.revision, row.id))
 
@@ -83,13 +83,13 @@ def _is_oversized(tree: Tree, path: str) -> bool:
 
 
 def get_base_row(workspace: Workspace, session: CodeSession) -> StoredTree:
-    """The stored tree that began with the session's base. For a virtual session that is its own, until it moves."""
+    """Return the stored tree whose base is the session's. A virtual session uses its own until its base advances."""
     moved = tree_rows.find_tree(workspace.work_db, name_snapshot(session, "base"))
     return moved or get_stored_tree(workspace, name_snapshot(session, "base") if session.folder else session.name)
 
 
 def get_stored_tree(workspace: Workspace, name: str) -> StoredTree:
-    """A stored tree that a session needs. Raises NotFound."""
+    """Return the stored tree with this name. Raises NotFound."""
     row = tree_rows.find_tree(workspace.work_db, name)
     if row is None:
         raise NotFound(f"the tree {name} was deleted")
@@ -97,7 +97,7 @@ def get_stored_tree(workspace: Workspace, name: str) -> StoredTree:
 
 
 def open_own_tree(workspace: Workspace, session: CodeSession) -> Tree:
-    """The files of a session. If its folder was removed, they are its last known ones."""
+    """Open the files of a session. If its folder was removed, open the last known files."""
     if session.kind == "virtual":
         row = get_stored_tree(workspace, session.name)
     elif session.ended_at or session.folder is None:
@@ -110,26 +110,26 @@ def open_own_tree(workspace: Workspace, session: CodeSession) -> Tree:
 
 
 def describe_removal(workspace: Workspace, session: CodeSession, tree: Tree) -> list[str]:
-    """What to say about a session's own tree if its folder is gone or git no longer knows it."""
+    """Return notes for the user if a session's folder is gone or git no longer knows it."""
     if (last := _find_last_files(workspace, session, tree)) is None:
         return []
-    state = "is no worktree of this repository any more" if _is_orphaned(session) else "is gone"
+    state = "is no longer a worktree of this repository" if _is_orphaned(session) else "is gone"
     notes = [f"Its folder {state}. These are the files that Cortex last saw there, and those of later commits."]
     if last.was_unwatched:
         notes.append("Cortex was not watching all the time, so uncommitted edits may have been lost with the folder.")
     if last.put_back:
-        notes.append(f"Deleted last, perhaps by the folder's removal, and so kept: {name_some(last.put_back)}.")
+        notes.append(f"Kept, since they were probably deleted along with the folder: {name_some(last.put_back)}.")
     return notes
 
 
 def list_unconfirmed(workspace: Workspace, session: CodeSession, tree: Tree) -> list[str]:
-    """The changes in a removed folder that may have been edited or discarded while Cortex was not watching."""
+    """Return the changes in a removed folder that may have been edited or discarded while Cortex was not watching."""
     last = _find_last_files(workspace, session, tree)
     return last.unconfirmed if last else []
 
 
 def require_known_work(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
-    """For a session without changes: raise Conflict if its folder may have been removed with changes unseen."""
+    """Raise Conflict if a session without changes may have lost unrecorded ones when its folder was removed."""
     if (last := _find_last_files(workspace, session, tree)) and last.was_unwatched:
         raise Conflict(
             f"cannot merge: {session.folder} is gone, and Cortex was not watching and knows of no changes there",
@@ -141,18 +141,18 @@ def require_current(session: CodeSession, tree: Tree, action: str) -> None:
     """Raise Conflict if the folder exists but cannot be read as a worktree, since it may have newer files."""
     if session.folder and not (tree.root or session.ended_at) and _is_orphaned(session):
         raise Conflict(
-            f"cannot {action}: {session.folder} is no worktree of this repository any more",
+            f"cannot {action}: {session.folder} is no longer a worktree of this repository",
             f"run `git worktree repair` on it; or copy its changes and remove it, to {action} its last known files",
         )
 
 
 def name_target(workspace: Workspace, tree: Tree) -> str:
-    """How a session refers to a tree as its target."""
+    """Return the name under which a session stores a tree as its target."""
     return workspace.store.name_root(tree.root) if tree.root else tree.name
 
 
 def open_target(workspace: Workspace, name: str) -> Tree | None:
-    """The tree that `name_target` named; None if it is gone."""
+    """Open the tree with a name from `name_target`, or return None if it is gone."""
     if name == MAIN_TREE_NAME or Path(name).is_absolute():
         return open_worktree(workspace, workspace.trees.root / name)
     row = tree_rows.find_tree(workspace.work_db, name)
@@ -160,9 +160,9 @@ def open_target(workspace: Workspace, name: str) -> Tree | None:
 
 
 def open_worktree(workspace: Workspace, root: Path) -> Tree | None:
-    """The refreshed tree of a folder; None if that is no worktree of the workspace any more."""
-    found, own = find_git_folders(root), workspace.trees.git_folders
-    if root != workspace.trees.root and not (found and own and found.common == own.common):
+    """Open and refresh a folder's tree, or return None if the folder is no longer a worktree of the workspace."""
+    git_folders, own = find_git_folders(root), workspace.trees.git_folders
+    if root != workspace.trees.root and not (git_folders and own and git_folders.common == own.common):
         return None
     tree = workspace.tree(start=root)
     workspace.refresh(tree)
@@ -170,7 +170,7 @@ def open_worktree(workspace: Workspace, root: Path) -> Tree | None:
 
 
 def list_changes(workspace: Workspace, base: Tree, tree: Tree) -> list[PathChange]:
-    """What a side changed. Neither git's conversions count, nor a file that is still there and is now ignored."""
+    """Return a side's changes, ignoring git's conversions and files that still exist but are now ignored."""
     return [
         change
         for change in workspace.changes(tree, base)
@@ -179,14 +179,14 @@ def list_changes(workspace: Workspace, base: Tree, tree: Tree) -> list[PathChang
 
 
 def build_side(base: Tree, tree: Tree, changes: list[PathChange]) -> DraftTree:
-    """The base with these changes of a tree and no others."""
+    """Return the base with only these changes of a tree applied."""
     side = DraftTree(base)
     side.take_files(tree, (change.path for change in changes))
     return side
 
 
 def list_discarded(workspace: Workspace, base: Tree, tree: Tree, changes: list[PathChange]) -> list[str]:
-    """The files that lost all the uncommitted work that the base has, as after `git stash`, `reset` or `clean`."""
+    """Return the files that lost all their uncommitted work from the base, as after `git stash`, `reset` or `clean`."""
     committed = workspace.trees.open_commit(base.head.commit)
     return [
         change.path
@@ -197,20 +197,20 @@ def list_discarded(workspace: Workspace, base: Tree, tree: Tree, changes: list[P
 
 
 def _lacks_edits(trees: Three[Tree], path: str) -> bool:
-    """Whether theirs has none of the edits of ours, and did not rewrite those lines either."""
+    """Check whether theirs has none of the edits of ours, and did not rewrite those lines either."""
     base, ours, theirs = (Counter((read_available(tree, path) or b"").splitlines()) for tree in trees)
     edited = [line for line in (ours - base) + (base - ours) if line.strip()]
     return bool(edited) and all(theirs[line] == base[line] for line in edited) and _merge_lines(trees, path) is not None
 
 
 def is_listed_file(file: Path) -> bool:
-    """Whether a file exists. The exact name is looked for, since a rename may have changed only its case."""
+    """Check whether a file exists with exactly this name, since a rename may have changed only its case."""
     return file.is_file() and file.parent.resolve() == file.parent and file.name in os.listdir(file.parent)  # noqa: PTH208
 
 
 def _follow_moved_folder(workspace: Workspace, session: CodeSession) -> Tree | None:
     git, current = workspace.trees.git, session_rows.read_again(workspace.work_db, session)
-    if current.folder and current.folder != session.folder:  # an earlier step of this job has followed it
+    if current.folder and current.folder != session.folder:  # an earlier step of this job recorded the move
         return open_worktree(workspace, Path(current.folder))
     if git and (folder := relink_worktree(git, Path(str(session.folder)))):
         _record_move(workspace, session, str(folder))
@@ -258,7 +258,7 @@ def _is_orphaned(session: CodeSession) -> bool:
 
 
 def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> None:
-    """The locks of a removed folder pass to its last files, so that a merge carries them and the end releases them."""
+    """Transfer a removed folder's locks to its reconstructed tree, so that merging and ending it still find them."""
     folder = Path(str(session.folder)).as_posix()
     named = {
         lease.holder.tree_id
@@ -270,7 +270,7 @@ def _take_over_locks(workspace: Workspace, session: CodeSession, tree: Tree) -> 
 
 
 def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) -> Tree:
-    """After a pull, merge or rebase the sides share other commits than at the start. Those belong to the base."""
+    """Advance the base by the commits that both sides have come to share through a pull, merge or rebase."""
     git, started, own, aimed = workspace.trees.git, base.head.commit, tree.head.commit, target.head.commit
     if not (git and started and own and aimed) or own == started:
         return base
@@ -289,7 +289,7 @@ def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) 
 
 @lru_cache(256)
 def find_shared_commit(git: Git, one: str, other: str) -> str | None:
-    """The best common ancestor of two commits; None also if git has pruned one of them."""
+    """Return the best common ancestor of two commits, or None if there is none or git has pruned a commit."""
     try:
         return one if one == other else git.find_merge_base(one, other)
     except Unavailable:

@@ -1,4 +1,4 @@
-"""Starting a session: virtual, with a new worktree, or in a worktree that a host made."""
+"""Starting a session: virtual, in a new worktree, or in a worktree that a client created."""
 
 import os
 import re
@@ -29,7 +29,7 @@ from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
 
 BRANCH_PREFIX = "cortex-"
-# Beside the workspaces' folders, so that deleting a workspace deletes no worktree.
+# This folder is next to the workspace folders, so that deleting a workspace does not delete any worktree.
 FOLDERS_NAME = "sessions"
 
 
@@ -48,24 +48,26 @@ def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
         elif workspace.trees.git and (commit := _read_commit(origin)):
             session, notes = _start_with_folder(ctx, workspace, job, origin, commit)
         elif job.folder:
-            raise Invalid("a session's folder is a git worktree, and there is no commit here", "start it virtual")
+            raise Invalid(
+                "cannot create a worktree for the session: there is no git commit here", "start a virtual session"
+            )
         else:
             session = _start_virtual(ctx, workspace, job, origin)
-            notes = ["It is virtual, since a folder of its own needs a git commit to start from."]
+            notes = ["The session is virtual, since a worktree needs a git commit to start from."]
     if session.kind == "folder":
         notes += run_folder_script(ctx, place.record, session, "setup")
     return SessionDetails(workspace=place.record.name, session=session, notes=notes)
 
 
 def _read_commit(tree: Tree) -> str | None:
-    """The commit of a tree that need not have been refreshed."""
+    """Return a tree's commit, even if the tree has not been refreshed."""
     if isinstance(tree, DiskTree) and tree.git_folders:
         return Git(tree.root, tree.git_folders).read_head().commit
     return tree.head.commit
 
 
 def _choose_name(workspace: Workspace, wanted: str | None, suggestion: str = "") -> str:
-    """A name that no open session and no stored tree has."""
+    """Return a name that no open session or stored tree uses."""
     db = workspace.work_db
     if wanted is None:
         names = chain(filter(None, [suggestion]), (f"s{number}" for number in count(session_rows.read_next_id(db))))
@@ -78,12 +80,12 @@ def _choose_name(workspace: Workspace, wanted: str | None, suggestion: str = "")
         with transaction(db) as tx:
             session_rows.retire_name(tx, earlier)
     if tree_rows.find_tree(db, wanted):
-        raise Conflict(f"a tree named {wanted} exists already", "choose another name")
+        raise Conflict(f"a tree named {wanted} already exists", "choose another name")
     return wanted
 
 
 def _choose_target(ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree) -> Tree:
-    """The tree that was asked for; else the origin, if the session is a copy and can go back; else the main one."""
+    """Return the requested tree, or else the origin if it is writable and not adopted, or else the main tree."""
     if job.into:
         return opening.open_named_target(ctx, workspace, job.into)
     if opening.is_writable(origin) and not job.adopt:
@@ -118,7 +120,7 @@ def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, ori
     if job.name and (job.name in {"HEAD", origin.name} or _has_branch(workspace, job.name)):
         raise Conflict(f"{job.name} names a branch or worktree, which the session would hide", "choose another name")
     target = _choose_target(ctx, workspace, job, origin)
-    with unsynced_transaction(workspace.work_db) as tx:  # it holds no work yet, and its first write syncs it
+    with unsynced_transaction(workspace.work_db) as tx:  # no work to lose yet; the session's first write syncs it
         session = _draft_session(ctx, workspace, job, _choose_name(workspace, job.name), target)
         session = session_rows.insert_session(
             tx, session, workspace.store.fork_tree(origin, session.name, session.agent).id
@@ -129,15 +131,17 @@ def _start_virtual(ctx: JobContext, workspace: Workspace, job: StartSession, ori
 
 def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tree: Tree) -> CodeSession:
     if tree.root in {None, workspace.trees.root}:
-        raise Invalid("only a linked git worktree can be adopted", "run this in one, or name it as tree")
+        raise Invalid(
+            "only a linked git worktree can be adopted", "run this in a linked worktree, or pass one as `tree`"
+        )
     earlier = session_rows.find_by_folder(workspace.work_db, str(tree.root))
     if earlier and not earlier.ended_at:
-        raise Conflict(f"{tree.root} is the session {earlier.name} already", "go on with that")
+        raise Conflict(f"{tree.root} already belongs to the session {earlier.name}", "continue with that session")
     workspace.refresh(tree, ctx.progress)
     target = _choose_target(ctx, workspace, job, tree)
     base = workspace.merge_base(tree, target)
     if base is None or target is tree:
-        raise Invalid(f"{tree.name} did not branch off {target.name}", "name another target with into")
+        raise Invalid(f"{tree.name} did not branch off {target.name}", "choose another target with `into`")
     name = _choose_name(workspace, job.name, re.sub(r"[^A-Za-z0-9_]+", "-", tree.name).strip("-_")[:64])
     draft = _draft_session(ctx, workspace, job, name, target)
     return _insert_with_base(
@@ -148,7 +152,7 @@ def _adopt_worktree(ctx: JobContext, workspace: Workspace, job: StartSession, tr
 def _start_with_folder(
     ctx: JobContext, workspace: Workspace, job: StartSession, origin: Tree, commit: str
 ) -> tuple[CodeSession, list[str]]:
-    """All that can be done while git checks the files out is done then. A failure leaves no worktree behind."""
+    """Start a session in a new worktree, and prepare it while git checks out. On failure, remove the worktree."""
     git, name = workspace.trees.git, _choose_name(workspace, job.name)
     assert git is not None
     folder, branch = _choose_folder(ctx, workspace, job, name)
@@ -156,7 +160,7 @@ def _start_with_folder(
         on_failure.callback(_undo_worktree, git, folder, branch)
         with ThreadPoolExecutor(1, "cortex-checkout") as pool:
             checkout = pool.submit(folders.add_worktree, git, folder, branch, commit)
-            if job.folder:  # it may lie inside the origin, which must not take it for source
+            if job.folder:  # it may be inside the origin, whose scan must recognise it as a worktree
                 checkout.result()
             workspace.refresh(origin, ctx.progress)
             target = _choose_target(ctx, workspace, job, origin)
@@ -166,7 +170,7 @@ def _start_with_folder(
         try:
             folders.copy_uncommitted(origin, committed, folder, set(git.submodules))
         except OSError as error:
-            raise Unavailable(f"uncommitted files cannot be copied to {folder} ({error})", "try again") from None
+            raise Unavailable(f"cannot copy uncommitted files to {folder}: {error}", "try again") from None
         notes = bring_local_files(local, folder, link=job.link_environments) if local else []
         draft = _draft_session(ctx, workspace, job, name, target)
         draft = replace(draft, kind="folder", folder=str(folder), branch=branch)
@@ -176,7 +180,7 @@ def _start_with_folder(
 
 
 def _choose_folder(ctx: JobContext, workspace: Workspace, job: StartSession, name: str) -> tuple[Path, str]:
-    """A folder and a branch that do not exist. An earlier session of the name may have left them, or versions."""
+    """Return an unused folder and branch. An earlier session of that name may have left them, or stored versions."""
     parent = real_path(ctx.settings.folder) / FOLDERS_NAME / workspace.record.id
     free = next(
         one
@@ -187,16 +191,16 @@ def _choose_folder(ctx: JobContext, workspace: Workspace, job: StartSession, nam
     if job.folder is None:
         return parent / free, BRANCH_PREFIX + free
     if not ctx.caller.may_register:
-        raise Forbidden("only an admin may choose a folder on this machine", "leave folder out")
+        raise Forbidden("only an admin may choose a folder on this machine", "omit `folder`")
     folder = expand_folder(job.folder, Path(ctx.caller.folder or workspace.trees.root))
     earlier = session_rows.find_by_folder(workspace.work_db, str(folder))
     if os.path.lexists(folder) or (earlier and not earlier.ended_at):
-        raise Conflict(f"{folder} exists already, or belongs to an open session", "name a new folder")
+        raise Conflict(f"{folder} already exists or belongs to an open session", "name a new folder")
     return folder, BRANCH_PREFIX + free
 
 
 def _has_branch(workspace: Workspace, name: str) -> bool:
-    """Read from git's files where that is possible, since running git takes longer than starting a session."""
+    """Check for a branch in git's files if possible, since running git takes longer than starting a session."""
     git, reference = workspace.trees.git, f"refs/heads/{name}"
     if git is None:
         return False
@@ -209,7 +213,7 @@ def _has_branch(workspace: Workspace, name: str) -> bool:
 def _is_packed(packed_refs: Path, reference: str) -> bool:
     try:
         return f" {reference}\n".encode() in packed_refs.read_bytes()
-    except OSError:  # no reference is packed
+    except OSError:  # there are no packed references
         return False
 
 
@@ -220,7 +224,10 @@ def _undo_worktree(git: Git, folder: Path, branch: str) -> None:
 
 
 def _insert_with_base(ctx: JobContext, workspace: Workspace, draft: CodeSession, base: Tree) -> CodeSession:
-    """Git does not sync a new checkout either, and a sync here would wait for the file system to record all of it."""
+    """Store a session and its base snapshot.
+
+    For a new folder, skip the fsync: it would wait for the whole checkout, which git does not sync either.
+    """
     with (unsynced_transaction if draft.kind == "folder" else transaction)(workspace.work_db) as tx:
         session = session_rows.insert_session(tx, draft)
         owners.save_session_owner(tx, ctx.caller, session)

@@ -1,4 +1,4 @@
-"""Submodules that a session added, removed or set to another commit. Trees hold only files, so git is asked."""
+"""Detection of submodules that a session added, removed or moved to another commit. Trees hold only files."""
 
 from cortex.code.sessions.sides import SessionSides
 from cortex.code.trees import paths
@@ -9,7 +9,7 @@ from cortex.code.trees.tree import Tree
 
 
 def find_changed_submodules(trees: SessionSides) -> dict[str, str | None]:
-    """The session's commit of each submodule where it differs from base and target; None for a removed one."""
+    """Map each submodule that differs from both base and target to the session's commit, or to None if removed."""
     base, tree, target = trees
     git = _get_git(tree)
     if git is None or base.head.commit is None or not any(".gitmodules" in one.files for one in (base, tree)):
@@ -29,7 +29,7 @@ def _get_git(tree: Tree | None) -> Git | None:
 
 
 def _read_current_commits(git: Git) -> dict[str, str]:
-    """The commit that each submodule has checked out, or else the one in git's index."""
+    """Return the commit that each submodule has checked out, or else the one in git's index."""
     commits = _parse_submodules(git.run("ls-files", "--stage", "-z"), commit_column=1)
     for path in commits:
         if (submodule := git.open_submodule(path)) and (commit := submodule.read_head().commit):

@@ -1,4 +1,4 @@
-"""Which files git tracks on each side of a session. Trees do not say, and for some files it decides the merge."""
+"""Lookups of the files that git tracks on each side of a session. Trees lack this, and some merges depend on it."""
 
 import os
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ from cortex.errors import Unavailable
 
 
 def is_tracked(workspace: Workspace, tree: Tree, path: str) -> bool:
-    """Whether a worktree's index has a file. For a stored tree, its commit decides."""
+    """Check whether a file is in a worktree's git index or, for a stored tree, in its commit."""
     if not isinstance(tree, DiskTree):
         return path in workspace.trees.open_commit(tree.head.commit).files
     rules = tree.walker.find_repository(path)
@@ -20,7 +20,7 @@ def is_tracked(workspace: Workspace, tree: Tree, path: str) -> bool:
 
 
 def list_untracked(workspace: Workspace, trees: SessionSides) -> list[str]:
-    """The files that the session removed from git but kept on disk, and that the target still tracks."""
+    """Return the files that the session removed from git but kept on disk, and that the target still tracks."""
     base, tree, target = trees
     if not (isinstance(tree, DiskTree) and tree.git and isinstance(target, DiskTree)):
         return []
@@ -34,9 +34,9 @@ def list_untracked(workspace: Workspace, trees: SessionSides) -> list[str]:
 
 
 def track_ignored(workspace: Workspace, target: Tree, paths: Iterable[str]) -> list[str]:
-    """Repeat the session's `git add --force` for the files that have arrived ignored. Returns them.
+    """Run `git add --force` in the target for merged files that it ignores, and return those files.
 
-    The target has been refreshed since they were written. Raises Unavailable.
+    The target must have been refreshed since they were written. Raises Unavailable.
     """
     if not isinstance(target, DiskTree) or target.git is None:
         return []

@@ -29,7 +29,7 @@ _DEFAULT_MARKER_LENGTH = 7
 
 
 def find_unfinished_command(tree: Tree) -> str | None:
-    """The git command that is in progress in a worktree, such as `rebase`."""
+    """Return the git command that is in progress in a worktree, such as `rebase`, or None."""
     if not isinstance(tree, DiskTree) or tree.git_folders is None:
         return None
     private = tree.git_folders.private
@@ -37,14 +37,14 @@ def find_unfinished_command(tree: Tree) -> str | None:
 
 
 def list_unmerged(tree: Tree) -> list[str]:
-    """The paths with a conflict in git's index. `stash pop` and `--autostash` leave no other trace of one."""
+    """Return the paths with a conflict in git's index. `stash pop` and `--autostash` leave no other trace of one."""
     git = tree.git if isinstance(tree, DiskTree) else None
     entries = git.run("ls-files", "--unmerged", "-z").split("\0")[:-1] if git else []
     return sorted({entry.partition("\t")[2] for entry in entries})
 
 
 def require_finished(tree: Tree, action: str) -> None:
-    """Raise Conflict if git waits for the user in a worktree. `action` is `merge` or `flush`."""
+    """Raise Conflict if a git operation is unfinished in a worktree. `action` is `merge` or `flush`."""
     if command := find_unfinished_command(tree):
         raise Conflict(f"cannot {action}: a git {command} is unfinished in {tree.root}", "finish or abort it first")
     if unmerged := list_unmerged(tree):
@@ -65,15 +65,17 @@ def check_markers(trees: SessionSides, changes: Sequence[PathChange], decisions:
     for path, lines in marked.items():
         earlier = [_find_markers(side, old_paths.get(path, path)) for side in (base, target) if side]
         if len(lines) > max(map(len, earlier)) and tree.files[path].blob not in known_blobs:
-            reason = "the file has unresolved conflict markers; remove them in the session, or accept if they are meant"
+            reason = (
+                "the file has unresolved conflict markers; remove them in the session, or accept if they are intended"
+            )
             decisions.decide(path, "markers", reason, tree.files[path], line=lines[0], choices=("accept",))
 
 
 def _find_markers(tree: Tree, path: str) -> list[int]:
-    """The numbers of the lines that open or close a conflict.
+    """Return the numbers of the lines that open or close a conflict.
 
-    One in git's default form counts by itself, since half a conflict may have been left. Others count only if the file
-    has all three kinds in that length, since rows of such characters are also used as decoration.
+    A marker in git's default form counts on its own, since half a conflict may remain. Other markers count only if the
+    file has all three kinds in that length, since rows of these characters are also used as decoration.
     """
     content = read_available(tree, path) or b""
     if b"<<<<<<<" not in content and b">>>>>>>" not in content:

@@ -1,1 +1,1 @@
-"""Trees map paths to blobs: folders on disk, commits, and what changed in them."""
+"""Trees, which map paths to blobs: folders on disk, commits, and the changes between them."""

@@ -15,33 +15,34 @@ from cortex.code.trees.model import EXECUTABLE, LINK, REGULAR, FileEntry
 CONTENT_BYTES_MAX = 16 << 20
 LFS_HEADER = b"version https://git-lfs.github.com/spec/v1\n"
 
-# A file written twice within one tick of the file system's clock keeps its times. These cover the longest ticks.
+# A second write within one tick of the file system's clock leaves the timestamps unchanged. These are upper bounds for
+# the tick.
 _FINE_TICK_NS = 50_000_000
 _COARSE_TICK_NS = 2_500_000_000
 _OPEN_FLAGS = os.O_RDONLY | sum(getattr(os, flag, 0) for flag in ("O_NONBLOCK", "O_NOFOLLOW", "O_BINARY"))
 
 
 def hash_blob(content: bytes, algorithm: str) -> str:
-    """The id that git gives this content; `algorithm` is sha1 or sha256."""
+    """Return git's blob id for this content. `algorithm` is sha1 or sha256."""
     digest = hashlib.new(algorithm, b"blob %d\0" % len(content), usedforsecurity=False)
     digest.update(content)
     return digest.hexdigest()
 
 
 def stand_in_blob(status: os.stat_result, algorithm: str) -> str:
-    """An id for a file that is too large to read at each change. It changes with the file's size and times."""
+    """Return a placeholder id for a file that is too large to hash. It changes with the file's size and times."""
     return hash_blob(b"\0%d %d %d" % (status.st_size, status.st_mtime_ns, status.st_ctime_ns), algorithm)
 
 
 def file_mode(status: os.stat_result) -> int | None:
-    """The mode of a file or link; None for folders, pipes, sockets and devices."""
+    """Return git's mode for a file or link, or None for folders, pipes, sockets and devices."""
     if stat.S_ISREG(status.st_mode):
         return EXECUTABLE if status.st_mode & stat.S_IXUSR else REGULAR
     return LINK if stat.S_ISLNK(status.st_mode) else None
 
 
 def read_content(path: str, mode: int) -> bytes | None:
-    """The bytes of a file or the target of a link; None if the file is too large. Raises OSError."""
+    """Return a file's bytes or a link's target, or None if the file is too large. Raises OSError."""
     if mode == LINK:
         return os.fsencode(os.readlink(path))  # noqa: PTH115 (a Path would normalise the target)
     handle, size = _open_handle(path)  # a file object would double the system calls of a scan
@@ -57,7 +58,7 @@ def read_content(path: str, mode: int) -> bytes | None:
 
 
 def make_lfs_pointer(path: str) -> bytes:
-    """What Git LFS would commit in place of this file. Raises OSError."""
+    """Return the pointer that Git LFS would commit in place of this file. Raises OSError."""
     digest = hashlib.sha256()
     with open_regular(path) as file:
         while chunk := file.read(1 << 20):
@@ -66,34 +67,34 @@ def make_lfs_pointer(path: str) -> bytes:
 
 
 def stamp_status(status: os.stat_result) -> int:
-    """A hash of the stat data that a write changes. A tuple of integers hashes alike in every process."""
+    """Hash the stat fields that a write changes. A tuple of integers has the same hash in every process."""
     return hash((status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns, status.st_mode))
 
 
 def fingerprint(entry: FileEntry, status: os.stat_result) -> int:
-    """64 bits that say "the file with this stat data has this entry". An outdated one matches nothing."""
+    """Hash an entry with its file's stat data into 64 bits. An outdated fingerprint simply matches nothing."""
     inode = status.st_ino & 0xFFFFFFFF  # as in git's index
     stat_data = file_mode(status) or 0, inode, status.st_size, status.st_mtime_ns, status.st_ctime_ns
     return combine_fingerprint(entry.blob, entry.mode, stat_data)
 
 
 def combine_fingerprint(blob: str, mode: int, stat_data: tuple[int, int, int, int, int]) -> int:
-    """The fingerprint of an entry with the mode, inode, size, mtime and ctime of its file."""
+    """Compute the fingerprint of an entry from the mode, inode, size, mtime and ctime of its file."""
     return hash((int(blob[:15], 16), mode, stat_data))
 
 
 def is_settled(status: os.stat_result) -> bool:
-    """Whether any further write is certain to change this stat data."""
+    """Check whether any further write is certain to change this stat data."""
     return has_tick_passed(status.st_mtime_ns if os.name == "nt" else status.st_ctime_ns, time.time_ns())
 
 
 def has_tick_passed(changed_ns: int, now_ns: int) -> bool:
-    """Whether the clock of a file system that recorded the time `changed_ns` has certainly advanced by `now_ns`."""
+    """Check whether the file system's clock has certainly ticked between `changed_ns` and `now_ns`."""
     return now_ns - changed_ns > (_FINE_TICK_NS if changed_ns % 10_000_000 else _COARSE_TICK_NS)
 
 
 def stamp_file(path: Path) -> object:
-    """A value that equals an earlier one only if the file has not changed since; None for a missing file."""
+    """Return a value that equals an earlier one only if the file is unchanged, or None for a missing file."""
     try:
         status = path.stat()
     except OSError:
@@ -102,13 +103,13 @@ def stamp_file(path: Path) -> object:
 
 
 def open_regular(path: str) -> BinaryIO:
-    """Open a file that is no link, pipe or device. Raises OSError."""
+    """Open a regular file, refusing links, pipes and devices. Raises OSError."""
     handle, _ = _open_handle(path)
     return os.fdopen(handle, "rb")
 
 
 def _open_handle(path: str) -> tuple[int, int]:
-    """The descriptor and the size of a regular file."""
+    """Open a regular file, and return its descriptor and size."""
     handle = os.open(path, _OPEN_FLAGS)
     status = os.fstat(handle)
     if not stat.S_ISREG(status.st_mode):
@@ -118,7 +119,7 @@ def _open_handle(path: str) -> tuple[int, int]:
 
 
 def decode_text(content: bytes) -> str | None:
-    """The text of UTF-8 content without NUL; None for anything else."""
+    """Decode UTF-8 content that has no NUL. Return None for anything else."""
     with suppress(UnicodeDecodeError):
         return None if b"\0" in content else content.decode()
     return None

@@ -30,12 +30,12 @@ _ENTRY = re.compile(
     r"  dev: \d+\tino: (\d+)\n.*\n  size: (\d+)\t",
     re.MULTILINE,
 )
-# A question and the watcher scan a new worktree at the same time. The second waits for the result of the first.
+# A query and the watcher may scan a new worktree at the same time. The second waits for the first's result.
 _reading = threading.Lock()
 
 
 def read_clean_fingerprints(rules: GitRules) -> "array[int]":
-    """The fingerprints of the files whose exact content git's index identifies; none if git fails."""
+    """Return fingerprints for the files whose exact content git's index identifies, or nothing if git fails."""
     git = rules.git
     if len(rules.tracked.files) >= TRACKED_FILES_MIN:
         with suppress(OSError, Unavailable), _reading:
@@ -47,7 +47,7 @@ def read_clean_fingerprints(rules: GitRules) -> "array[int]":
 
 @lru_cache(_CACHED_INDEXES)
 def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: bool) -> "array[int]":
-    """A cached result cannot become wrong, since an outdated fingerprint matches nothing."""
+    """Read fingerprints from git's index. Caching is safe, since an outdated fingerprint matches nothing."""
     git, fingerprints = Git(root, folders), array("q")
     entries = _ENTRY.findall(git.run("ls-files", "--stage", "-v", "--debug", "-z", "--", _UNFILTERED_FILES))
     blob_sizes = git.read_sizes([entry[1] for entry in entries])

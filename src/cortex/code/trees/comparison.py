@@ -1,7 +1,7 @@
-"""What one tree changed against another, as git would see it.
+"""Comparison of two trees as git would see it.
 
-Blob ids on disk are those of the exact bytes. With line-end conversion or Git LFS, a file that nobody touched has
-another id than in its commit, so such differences are checked here before they count.
+Blob ids on disk are hashes of the exact bytes. With line-ending conversion or Git LFS, an unmodified file has a
+different id than in its commit, so such differences are filtered out here.
 """
 
 from collections import defaultdict
@@ -16,7 +16,7 @@ from cortex.errors import Unavailable
 
 
 def compare_trees(old: Tree, new: Tree) -> list[PathChange]:
-    """The files that `new` added, changed or deleted, ordered by path. Both trees have been refreshed."""
+    """Return the files that `new` added, changed or deleted, ordered by path. Both trees must be refreshed."""
     changes = [] if old.revision == new.revision else compare_files(old.files, new.files)
     edited = [change.path for change in changes if change.old and change.new and change.old.blob != change.new.blob]
     for tree in (old, new):

@@ -1,4 +1,4 @@
-"""A worktree or plain folder. The files on disk are the truth, and a refresh learns exactly how they changed."""
+"""The tree of a worktree or plain folder. A refresh finds exactly how the files on disk have changed."""
 
 import os
 import sys
@@ -28,7 +28,7 @@ _PROGRESS_FILES = 2_000
 
 
 class ChangedMeanwhile(Unavailable):
-    """A file or the index is no longer what the last refresh saw. Refreshing and asking again helps."""
+    """A file or the index changed after the last refresh. Refresh and retry."""
 
 
 class _KnownFingerprints:
@@ -40,7 +40,7 @@ class _KnownFingerprints:
         self._consulted: set[GitRules] = set()
 
     def confirm(self, path: str, fingerprint: int) -> bool:
-        """Whether a file's fingerprint is known. A submodule's index is read when its first file comes up."""
+        """Check whether a file's fingerprint is known. A submodule's git index is read when it is first needed."""
         if fingerprint in self._fingerprints:
             return True
         rules = self._walker.find_repository(path) if self._walker else None
@@ -64,33 +64,33 @@ class DiskTree(Tree):
         )
         self.walker = walker
         self.algorithm = algorithm
-        # Of the files that the last full scan saw; see `blobs.fingerprint`.
+        # The fingerprints of the files in the last full scan. See `blobs.fingerprint`.
         self.fingerprints = array("q")
         # By path: the blobs that git might commit for the file. See `comparison`.
         self.committed_forms: dict[str, set[str]] = {}
         self._suspects = {""}
         self._trusts_git_index = True
-        # A write through another name of a file causes no event in this tree, so these are checked each time.
+        # A write through another hard link causes no event in this tree, so these files are checked on every refresh.
         self._hard_links: dict[str, object] = {}
         self._root_identity: tuple[int, int] | None = None
 
     @property
     def git(self) -> Git | None:
-        """Git in this worktree, if it runs there."""
+        """The git runner for this worktree, or None if git cannot be used there."""
         rules = self.walker.repositories.get("")
         return rules.git if rules else None
 
     def suspect(self, path: str = "") -> None:
-        """Have the next refresh look at a path, by default at everything, whatever the change feed says."""
+        """Make the next refresh check a path (by default everything), even if the change feed did not report it."""
         self._suspects.add(path)
 
     def distrust_stat_data(self) -> None:
-        """Have the next refresh read every file."""
+        """Make the next refresh read every file."""
         self.fingerprints, self._trusts_git_index = array("q"), False
         self.suspect()
 
     def refresh(self, record: Callable[[Sequence[SeenChange]], None], progress: Progress) -> None:
-        """Find what changed on disk and hand it to `record` in batches, which must `apply` them."""
+        """Find the changes on disk and pass them in batches to `record`, which must `apply` them."""
         suspects, self._suspects = self._suspects, {""}  # if this is interrupted, the next refresh scans everything
         suspects |= self._poll()
         batch: list[SeenChange] = []
@@ -107,7 +107,7 @@ class DiskTree(Tree):
         self._suspects = set()
 
     def read(self, path: str) -> bytes:
-        """The bytes that the last refresh saw. Raises NotFound, TooLarge and ChangedMeanwhile."""
+        """Return a file's content as of the last refresh. Raises NotFound, TooLarge and ChangedMeanwhile."""
         entry = self.get_entry(path)
         with suppress(OSError):
             content = blobs.read_content(f"{self.root}/{path}", entry.mode)
@@ -118,11 +118,11 @@ class DiskTree(Tree):
         self.suspect(path)
         content = self.read_blob(entry.blob)
         if content is None:
-            raise ChangedMeanwhile(f"{path} changed while it was read", "ask again", retry_after_ms=100)
+            raise ChangedMeanwhile(f"{path} changed while it was read", "try again", retry_after_ms=100)
         return content
 
     def is_hidden(self, path: str) -> bool:
-        """Whether a missing path is not deleted, but unreadable or not checked out (sparse, or in a submodule)."""
+        """Check whether a missing path is unreadable or not checked out (sparse, submodule), rather than deleted."""
         if rules := self.walker.find_repository(path):
             inner = rules.relative(path)
             if inner in rules.tracked.skip_worktree or paths.is_below(inner, rules.tracked.submodules):

@@ -1,4 +1,4 @@
-"""Running the git program. None of the questions here takes a lock, runs a hook or filter, or contacts a remote."""
+"""A wrapper for the git program. Its queries take no locks, run no hooks or filters, and contact no remote."""
 
 import os
 import re
@@ -29,19 +29,19 @@ _OPTIONS = {
 }
 _OBJECT_ID = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _BRANCH_PREFIX = "refs/heads/"
-# For each field of `TrackedPaths`, its paths in entries of the form "NUL tag mode blob stage TAB path".
+# One pattern for each field of `TrackedPaths`. Entries have the form "NUL tag mode blob stage TAB path".
 _TRACKED_PATTERNS = [re.compile(rf"\0{start}[^\t]*\t([^\0]*)") for start in ("", f". {SUBMODULE:o} ", "S ")]
 
 
 class GitHead(NamedTuple):
-    """What is checked out. There is no branch when HEAD is detached, and no commit before the first one."""
+    """The checked-out branch and commit. `branch` is None if HEAD is detached, and `commit` before the first commit."""
 
     branch: str | None = None
     commit: str | None = None
 
 
 class TrackedPaths(NamedTuple):
-    """The paths in git's index; those of them that are submodules; those marked skip-worktree."""
+    """The paths in git's index, with the subsets that are submodules and that are marked skip-worktree."""
 
     files: set[str]
     submodules: set[str]
@@ -56,34 +56,35 @@ class Git:
         self.folders = folders
         self._object_reader: subprocess.Popen[bytes] | None = None
         self._packed_head: tuple[object, str | None] = None, None
-        # Where the objects of each submodule are read: in this worktree, or in a sibling that has checked it out.
+        # The repository to read each submodule's objects from: in this worktree, or in a sibling that has it checked
+        # out.
         self.submodules: dict[str, Git] = {}
 
     def run(self, *arguments: str, stdin: bytes = b"", writing: dict[str, str] | None = None) -> str:
-        """The output of a git command. Exit code 1, git's "nothing found", is no failure of a question.
+        """Run a git command and return its output. For a query, exit code 1 ("nothing found") is not a failure.
 
-        `writing` marks a command that changes the repository, and holds its extra environment. It runs outside this
-        process group, since a killed git leaves its lock files behind.
+        Pass `writing`, a dict of extra environment variables, for a command that changes the repository. Such a command
+        runs outside this process group, since a killed git leaves its lock files behind.
         """
         try:
             done = subprocess.run(  # noqa: S603
-                self._command(*arguments),
+                self._build_command(*arguments),
                 input=stdin,
                 capture_output=True,
-                env=self._environment() | (writing or {}),
+                env=self._build_environment() | (writing or {}),
                 start_new_session=writing is not None,
                 timeout=GIT_SECONDS_MAX,
                 check=False,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
-            raise Unavailable(f"git could not be run in {self.root} ({error})", "try again") from None
+            raise Unavailable(f"cannot run git in {self.root}: {error}", "try again") from None
         if done.returncode not in ({0, 1} if writing is None else {0}):
             reason = done.stderr.decode("utf-8", "replace").partition("\n")[0]
-            raise Unavailable(f"git failed in {self.root} ({reason})", "see what `git status` says there")
+            raise Unavailable(f"git failed in {self.root} ({reason})", "run `git status` there to see the problem")
         return os.fsdecode(done.stdout)
 
     def read_head(self) -> GitHead:
-        """The current branch and commit. Only a packed or missing reference can cost a run of git."""
+        """Return the current branch and commit. Git is run only if the reference is packed or missing."""
         head = read_text(self.folders.private / "HEAD")
         if _OBJECT_ID.fullmatch(head):
             return GitHead(None, head)
@@ -95,18 +96,18 @@ class Git:
         return GitHead(paths.printable(reference.removeprefix(_BRANCH_PREFIX)) or None, commit)
 
     def find_commit(self, revision: str) -> str | None:
-        """The commit that a branch, tag or other revision names."""
+        """Return the commit that a branch, tag or other revision names, or None."""
         if revision.startswith("-") or not revision.isprintable():
             return None
         answer = self.run("cat-file", "--batch-check=%(objectname)", stdin=f"{revision}^{{commit}}\n".encode()).strip()
         return answer if _OBJECT_ID.fullmatch(answer) else None
 
     def find_merge_base(self, one: str, other: str) -> str | None:
-        """The best common ancestor of two commits."""
+        """Return the best common ancestor of two commits, or None."""
         return self.run("merge-base", one, other).strip() or None
 
     def list_commit(self, commit: str) -> dict[str, FileEntry]:
-        """The files of a commit, with those of its submodules that are checked out."""
+        """Return the files of a commit, including those of its checked-out submodules."""
         files = {}
         for line in self.run("ls-tree", "-r", "-z", "--full-tree", commit).split("\0")[:-1]:
             details, _, path = line.partition("\t")
@@ -120,47 +121,47 @@ class Git:
         return files
 
     def open_submodule(self, path: str) -> "Git | None":
-        """The submodule at `path`, if it is checked out."""
+        """Open the submodule at `path`, or return None if it is not checked out."""
         root = self.root / path
         folders = find_git_folders(root) if real_path(root) == root != self.root else None
         return Git(root, folders) if folders and folders.private != root else None
 
     def list_tracked(self) -> TrackedPaths:
-        """The content of git's index, without the blob ids, which `clean_files` reads."""
+        """Return the paths in git's index. `clean_files` reads the blob ids separately."""
         listing = "\0" + self.run("ls-files", "--stage", "-t", "-z")
         return TrackedPaths(*(set(map(sys.intern, pattern.findall(listing))) for pattern in _TRACKED_PATTERNS))
 
     def select_ignored(self, candidates: Iterable[str]) -> set[str]:
-        """The paths that the ignore rules match. The prefix keeps a leading colon from being read as pathspec magic."""
+        """Return the paths that git ignores. The `./` prefix stops git from reading a leading colon as magic."""
         names = os.fsencode("".join(f"./{path}\0" for path in candidates))
         matches = self.run("check-ignore", "--no-index", "--stdin", "-z", stdin=names) if names else ""
         return {path.removeprefix("./") for path in matches.split("\0")[:-1]}
 
     def read_config(self) -> dict[str, str]:
-        """The settings that apply here, by their lower-case names."""
+        """Return the effective git settings, by lowercase name."""
         pairs = (item.partition("\n") for item in self.run("config", "--list", "-z").split("\0"))
         return {name: value for name, _, value in pairs}
 
     def hash_as_committed(self, files: Sequence[str]) -> list[str]:
-        """The blob ids of files after git's built-in conversions: line ends, `ident` and `working-tree-encoding`."""
+        """Return blob ids after git's built-in conversions: line endings, `ident` and `working-tree-encoding`."""
         quoted = "".join('"' + "".join(f"\\{byte:03o}" for byte in os.fsencode(path)) + '"\n' for path in files)
         return self.run(*self._disable_filters(), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
 
     def list_dirty(self) -> list[tuple[str, bool]]:
-        """The paths that `git status` reports and all submodules, each with whether git tracks it."""
+        """Return the paths that `git status` reports and all submodules, each with a flag that is true if tracked."""
         options = ("--porcelain", "-z", "--untracked-files=all", "--no-renames", "--ignore-submodules=all")
         lines = self.run(*self._disable_filters(), "status", *options).split("\0")[:-1]
         submodules = self.list_tracked().submodules if (self.root / ".gitmodules").exists() else ()
         return [(line[3:], not line.startswith("??")) for line in lines] + [(path, True) for path in submodules]
 
     def read_sizes(self, objects: Sequence[str]) -> list[int | None]:
-        """The size of each object; None for one that git does not have."""
+        """Return the size of each object, or None for an object that git does not have."""
         names = "".join(f"{name}\n" for name in objects).encode()
         sizes = self.run("--no-replace-objects", "cat-file", "--batch-check=%(objectsize)", "--buffer", stdin=names)
         return [int(size) if size.isdigit() else None for size in sizes.splitlines()]
 
     def read_blob(self, blob: str) -> bytes | None:
-        """The content of a blob of this repository or a submodule; None if git does not have it. Raises TooLarge."""
+        """Read a blob from this repository or a submodule. Return None if it is missing. Raises TooLarge."""
         content = self._read_object(blob) if _OBJECT_ID.fullmatch(blob) else None
         for submodule in self.submodules.values():
             if content is None:
@@ -177,11 +178,11 @@ class Git:
             submodule.close()
 
     def _find_packed_head(self, reference: str, loose: str) -> str | None:
-        """After `git gc` every question would start git, so the result is cached until `packed-refs` changes."""
+        """Return the commit of a packed HEAD, cached until `packed-refs` changes so that queries need not run git."""
         stamp = stamp_file(self.folders.common / "packed-refs")
         if loose or stamp is None or self._packed_head[0] != (reference, stamp):
             commit = self.find_commit("HEAD")
-            # HEAD may have moved meanwhile, in which case the commit is not that of the packed reference.
+            # If HEAD has moved in the meantime, the commit is not that of the packed reference, so do not cache it.
             is_packed = read_text(self.folders.private / "HEAD") == f"ref: {reference}" and not (
                 loose or read_text(self.folders.common / reference)
             )
@@ -203,15 +204,15 @@ class Git:
 
     def _read_object(self, blob: str) -> bytes | None:
         reader = self._object_reader = self._object_reader or subprocess.Popen(  # noqa: S603
-            self._command("cat-file", "--batch"),
+            self._build_command("cat-file", "--batch"),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
-            env=self._environment(),
+            env=self._build_environment(),
         )
         assert reader.stdin is not None
         assert reader.stdout is not None
-        with suppress(OSError):  # git has ended, and the empty answer below says so
+        with suppress(OSError):  # if git has exited, the empty response below handles it
             reader.stdin.write(f"{blob}\n".encode())
             reader.stdin.flush()
         match reader.stdout.readline().split():
@@ -227,16 +228,16 @@ class Git:
         self.close()
         return None
 
-    def _command(self, *arguments: str) -> list[str]:
+    def _build_command(self, *arguments: str) -> list[str]:
         program = find_git()
         if program is None:
             raise Unavailable("git is not installed", "install git to work with commits and branches")
         return [program, "-C", str(self.root), *config_arguments(_OPTIONS), *arguments]
 
-    def _environment(self) -> dict[str, str]:
+    def _build_environment(self) -> dict[str, str]:
         return read_neutral_environment() | _VARIABLES | {"GIT_CEILING_DIRECTORIES": str(self.root.parent)}
 
 
 def config_arguments(options: dict[str, str]) -> list[str]:
-    """The arguments that give git these settings."""
+    """Return the `-c` arguments that pass these settings to git."""
     return [part for name, value in options.items() for part in ("-c", f"{name}={value}")]

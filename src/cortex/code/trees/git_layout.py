@@ -23,12 +23,12 @@ class GitFolders(NamedTuple):
 
     @property
     def tree_id(self) -> str:
-        """An id of the worktree within its repository that stays the same when the worktree is moved."""
+        """An id for the worktree within its repository, which stays the same if the worktree is moved."""
         return MAIN_TREE_ID if self.private == self.common else f"worktrees/{self.private.name}"
 
 
 def read_text(path: Path) -> str:
-    """The text of one of git's small files without its last line end; empty if it cannot be read."""
+    """Return the text of a small git file without its final line ending, or "" if it cannot be read."""
     try:
         return os.fsdecode(read_start(path, _FILE_BYTES_MAX)).replace("\0", "").rstrip("\r\n")
     except OSError:
@@ -36,18 +36,18 @@ def read_text(path: Path) -> str:
 
 
 def real_path(path: Path) -> Path:
-    """An absolute path without links. Unlike `Path.resolve`, it does not raise on a loop of links."""
+    """Return an absolute path with links resolved. Unlike `Path.resolve`, this does not raise on a link loop."""
     return Path(os.path.realpath(path))
 
 
 def find_git_folders(root: Path) -> GitFolders | None:
-    """The git folders of the worktree or bare repository at exactly `root`."""
+    """Return the git folders of the worktree or bare repository at exactly `root`, or None."""
     return _recall_main_folders(root, stamp_file(root / ".git")) or _read_git_folders(root)
 
 
 @lru_cache(maxsize=64)
 def _recall_main_folders(root: Path, stamp: object) -> GitFolders | None:
-    """Every job asks several times. For an ordinary checkout the answer holds until its `.git` folder changes."""
+    """Cache the git folders of an ordinary checkout until its `.git` changes. Every job needs them several times."""
     folders = _read_git_folders(root) if stamp is not None and (root / ".git").is_dir() else None
     return folders if folders == (root / ".git", root / ".git") else None
 
@@ -63,34 +63,33 @@ def _read_git_folders(root: Path) -> GitFolders | None:
 
 
 def is_linked_worktree(root: Path) -> bool:
-    """Whether `git worktree add` made this folder, even if its repository has forgotten it since."""
+    """Check whether `git worktree add` created this folder, even if its repository no longer lists it."""
     return Path(read_text(root / ".git")).parent.name == "worktrees"
 
 
 def name_worktree(root: Path, folders: GitFolders | None) -> str:
-    """The folder's name. Codex names all its worktrees like the main one, so those get their parent's name too."""
-    is_namesake = folders and folders.tree_id != MAIN_TREE_ID and root.name == folders.common.parent.name
-    return paths.printable(f"{root.parent.name}/{root.name}" if is_namesake else root.name)
+    """Return the folder's name. Add the parent's name if it equals the main worktree's, as it does with Codex."""
+    has_main_name = folders and folders.tree_id != MAIN_TREE_ID and root.name == folders.common.parent.name
+    return paths.printable(f"{root.parent.name}/{root.name}" if has_main_name else root.name)
 
 
 def is_bare(common: Path) -> bool:
-    """Whether a repository has no main worktree."""
+    """Check whether a repository has no main worktree."""
     return _read_option(common, "bare").lower() == "true"
 
 
 def read_branch(folders: GitFolders) -> str | None:
-    """The branch that a worktree's HEAD file names. With reftable, that file holds only the placeholder `.invalid`."""
+    """Return the branch in a worktree's HEAD file, or None. With reftable, the file only has the name `.invalid`."""
     branch = read_text(folders.private / "HEAD").partition("ref: refs/heads/")[2]
     return paths.printable(branch) if branch not in {"", ".invalid"} else None
 
 
 def hash_algorithm(common: Path) -> str:
-    """The hash function of a repository's object ids."""
     return "sha256" if _read_option(common, "objectformat").lower() == "sha256" else "sha1"
 
 
 def repository_root(root: Path, folders: GitFolders) -> Path:
-    """The folder that stands for the whole repository of the worktree at `root`: its main worktree if it has one."""
+    """Return the folder that identifies the repository of a worktree: its main worktree, if it has one."""
     common = folders.common
     if common == root / ".git" == folders.private:
         return root
@@ -101,7 +100,7 @@ def repository_root(root: Path, folders: GitFolders) -> Path:
 
 
 def list_linked_names(common: Path) -> list[str]:
-    """The names of the linked worktrees' private folders, which are in `worktrees`."""
+    """Return the names of the linked worktrees' folders in `.git/worktrees`."""
     try:
         return sorted(os.listdir(common / "worktrees"))  # noqa: PTH208 (there may be thousands)
     except OSError:
@@ -109,7 +108,7 @@ def list_linked_names(common: Path) -> list[str]:
 
 
 def read_linked_root(private: Path) -> Path | None:
-    """Where git believes a linked worktree is. It may have been removed or moved since."""
+    """Return the location that git has recorded for a linked worktree. It may have been removed or moved since."""
     target = read_text(private / "gitdir")
     return real_path(private / target).parent if target else None
 

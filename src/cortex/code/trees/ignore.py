@@ -1,4 +1,4 @@
-"""Which paths belong to a tree: decided by git where it runs, and by the `.gitignore` files alone elsewhere."""
+"""Ignore rules, which decide the paths that belong to a tree: from git if possible, otherwise from `.gitignore`."""
 
 import os
 from collections.abc import Collection, Mapping
@@ -25,20 +25,20 @@ class GitRules:
         self._read_index()
 
     def is_tracked(self, path: str) -> bool:
-        """Whether git tracks this file, or a file in this folder."""
+        """Check whether git tracks this file, or a file in this folder."""
         inner = self.relative(path)
         return inner in self.tracked.files or inner in self._tracked_folders
 
     def relative(self, path: str) -> str:
-        """A path of the tree as this repository names it."""
+        """Convert a tree path to a path relative to this repository."""
         return path.removeprefix(self._prefix)
 
     def select_ignored(self, untracked: Mapping[str, bool]) -> Collection[str]:
-        """The ignored ones among paths, each given with whether it is a folder."""
+        """Return the ignored paths. `untracked` maps each path to whether it is a folder."""
         return {self._prefix + path for path in self.git.select_ignored(map(self.relative, untracked))}
 
     def poll(self) -> set[str]:
-        """The paths to look at again because git's index, its settings or the rules outside the tree changed."""
+        """Return the paths to rescan because git's index, its settings or the rules outside the tree changed."""
         if any(read_text(path) != text for path, text in self._rule_texts.items()):
             return {self.top}
         if stamp_file(self.git.folders.private / "index") == self._index_stamp:
@@ -79,11 +79,11 @@ class FolderRules:
         self._files: dict[str, list[ignore_rules.IgnoreFile]] = {}
 
     def is_tracked(self, path: str) -> bool:
-        """Without git nothing is tracked."""
+        """Return False, since nothing is tracked without git."""
         return False
 
     def select_ignored(self, untracked: Mapping[str, bool]) -> Collection[str]:
-        """The ignored ones among paths, each given with whether it is a folder."""
+        """Return the ignored paths. `untracked` maps each path to whether it is a folder."""
         return {
             path
             for path, is_folder in untracked.items()
@@ -92,7 +92,7 @@ class FolderRules:
         }
 
     def enter(self, folder: str) -> None:
-        """Read the rules of a folder. Its parent has been entered before."""
+        """Read the rules of a folder. Its parent must have been entered first."""
         self._files[folder] = list(self._files[paths.parent(folder)]) if folder else []
         with suppress(CortexError, OSError):  # in git, too, an unreadable file ignores nothing
             self._files[folder] += [] if folder else self._ignore.inherit_ignore_files(self._root)

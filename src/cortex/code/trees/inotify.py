@@ -1,7 +1,7 @@
 """An exact feed of changed paths on Linux.
 
-The kernel queues an event before the write that caused it returns. Draining the queue at the start of a question
-therefore yields every change made before it, with no thread and no delay.
+The kernel queues an event before the write that caused it returns. Draining the queue at the start of a query therefore
+yields every earlier change, with no thread and no delay.
 """
 
 import ctypes
@@ -29,7 +29,7 @@ _LOCAL_FILE_SYSTEMS = {"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "b
 
 
 class ChangeFeed:
-    """Watches the folders of one tree. Once `failure` is set, the feed reports that everything may have changed."""
+    """A watcher for the folders of one tree. Once `failure` is set, it reports that everything may have changed."""
 
     def __init__(self, root: Path, *, enabled: bool) -> None:
         self.failure: str | None = None
@@ -43,12 +43,12 @@ class ChangeFeed:
         elif sys.platform != "linux":
             self.failure = "this system has no exact change feed"
         else:
-            self._handle = _libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+            self._handle = _load_libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
             if self._handle < 0:
                 self.failure = f"inotify is not available ({os.strerror(ctypes.get_errno())})"
 
     def watch(self, folder: str, device: int) -> None:
-        """Report changes in a folder from now on. Call this before listing it, so that nothing falls in between."""
+        """Start watching a folder. Call this before listing the folder, so that no change is missed in between."""
         if self.failure:
             return
         if device not in self._local_devices:
@@ -57,21 +57,20 @@ class ChangeFeed:
                 self._fail(f"the file system ({kind}) may not report every change")
                 return
             self._local_devices.add(device)
-        watch = _libc().inotify_add_watch(self._handle, os.fsencode(f"{self._root}/{folder}".rstrip("/")), _MASK)
+        watch = _load_libc().inotify_add_watch(self._handle, os.fsencode(f"{self._root}/{folder}".rstrip("/")), _MASK)
         if watch >= 0:
             self._folders[watch], self._watches[folder] = folder, watch
         elif ctypes.get_errno() not in {errno.ENOENT, errno.ENOTDIR, errno.EACCES, errno.ENAMETOOLONG}:
             self._fail("the limit fs.inotify.max_user_watches is reached")
 
     def unwatch(self, folder: str) -> None:
-        """Stop watching a folder."""
         watch = self._watches.pop(folder, -1)
         if self._folders.get(watch) == folder:
             del self._folders[watch]
-            _libc().inotify_rm_watch(self._handle, watch)
+            _load_libc().inotify_rm_watch(self._handle, watch)
 
     def has_events(self) -> bool | None:
-        """Whether `drain` has something to report; None if only a scan can tell."""
+        """Check whether `drain` has changes to report. Return None if the feed is inactive and a scan is needed."""
         if "" not in self._watches:
             return None
         poller = select.poll()
@@ -79,7 +78,7 @@ class ChangeFeed:
         return bool(poller.poll(0))
 
     def drain(self) -> set[str]:
-        """The paths that changed since the last call. The root, "", stands for "anything may have changed"."""
+        """Return the paths that changed since the last call. The root, "", means that anything may have changed."""
         changed: set[str] = set()
         for _ in range(_READS_MAX if "" in self._watches else 0):
             try:
@@ -112,7 +111,7 @@ class ChangeFeed:
 
 
 def find_file_system(folder: Path) -> str:
-    """The type of the file system that holds a folder, as /proc/self/mounts names it."""
+    """Return the type of a folder's file system, as named in /proc/self/mounts."""
     try:
         mounts = [line.split() for line in Path("/proc/self/mounts").read_bytes().splitlines()]
     except OSError:
@@ -124,5 +123,5 @@ def find_file_system(folder: Path) -> str:
 
 
 @cache
-def _libc() -> ctypes.CDLL:
+def _load_libc() -> ctypes.CDLL:
     return ctypes.CDLL(None, use_errno=True)

@@ -37,13 +37,13 @@ class PathChange(Struct, frozen=True):
 
 
 class SeenChange(PathChange, frozen=True):
-    """A change on disk, with the exact bytes that `new` was computed from; None if deleted or over the size cap."""
+    """A change on disk. `content` is the exact bytes that `new` was computed from, or None if deleted or too large."""
 
     content: bytes | None = None
 
 
 class SkippedPath(Struct, frozen=True):
-    """A path whose code is missing from the answers, and why."""
+    """A path whose code is missing from query results, and the reason."""
 
     path: str
     reason: SkipReason
@@ -51,7 +51,7 @@ class SkippedPath(Struct, frozen=True):
 
 
 class TreeInfo(Struct, frozen=True, kw_only=True):
-    """The tree that an answer is about.
+    """The tree that a result describes.
 
     `revision` is a digest of all its files. `pending` counts source files that are not indexed yet.
     """
@@ -69,7 +69,7 @@ class TreeInfo(Struct, frozen=True, kw_only=True):
     notes: list[str] = []
 
     def describe(self) -> str:
-        """One line that names the tree and whatever limits an answer about it."""
+        """Describe the tree, and anything that makes results about it incomplete, in one line."""
         head = " at ".join(part for part in (self.branch, (self.commit or "")[:8]) if part)
         parts = [quote_path(self.root or f"{self.name} of {self.workspace}") + (f" ({head})" if head else "")]
         if self.pending:
@@ -80,18 +80,18 @@ class TreeInfo(Struct, frozen=True, kw_only=True):
 
 
 def quote_path(path: str) -> str:
-    """A path for one line of text: quoted if it has a line break or another control character."""
+    """Quote a path if it has a line break or another control character, so that it fits on one line."""
     return path if path.isprintable() else repr(path)
 
 
 def name_some(paths: list[str]) -> str:
-    """The first few paths, and how many more there are."""
+    """Format the first few paths and the number of remaining ones."""
     more = len(paths) - _NAMED_FILES_MAX
     return ", ".join(map(quote_path, paths[:_NAMED_FILES_MAX])) + (f" and {more:,} more" if more > 0 else "")
 
 
 def compare_files(old: Mapping[str, FileEntry], new: Mapping[str, FileEntry]) -> list[PathChange]:
-    """The differences between two listings, ordered by path."""
+    """Return the differences between two listings, ordered by path."""
     paths = [path for path, entry in new.items() if old.get(path) != entry]
     paths += old.keys() - new.keys()
     return [PathChange(path, old.get(path), new.get(path)) for path in sorted(paths)]

@@ -36,7 +36,7 @@ class _LinkedWorktree(NamedTuple):
 class OpenTrees:
     """The open trees, by root, commit or id; the most recently used is last."""
 
-    def __init__(self, root: Path, own_folder: Path, read_kept: ReadBlob, *, watch: bool) -> None:
+    def __init__(self, root: Path, own_folder: Path, read_stored: ReadBlob, *, watch: bool) -> None:
         self.root = root
         self.git_folders = folders = find_git_folders(root)
         self.git = Git(root, folders) if folders else None
@@ -44,20 +44,20 @@ class OpenTrees:
         self.by_key: dict[Path | str, Tree] = {}
         self._used_by_job: set[Path | str] = set()
         self._own_folder = git_layout.real_path(own_folder)
-        self._read_kept = read_kept
+        self._read_stored = read_stored
         self._watch = watch
         self._linked: dict[str, _LinkedWorktree] = {}
 
     def read_blob(self, blob: str) -> bytes | None:
-        """The content of a blob from the work file or from git; None if neither has it."""
-        content = self._read_kept(blob)
+        """Read a blob from the workspace database or from git. Return None if neither has it."""
+        content = self._read_stored(blob)
         try:
             return self.git.read_blob(blob) if content is None and self.git else content
-        except Unavailable:  # git is not installed, as every answer says
+        except Unavailable:  # git is not installed, which every result already notes
             return None
 
     def list_worktrees(self, seen_roots: Iterable[str]) -> list[Worktree]:
-        """The folders of the workspace that exist now. `seen_roots` adds those that were moved behind git's back."""
+        """Return the workspace's existing worktrees. `seen_roots` adds those that were moved without telling git."""
         if self.git_folders is None:
             return [Worktree(MAIN_TREE_ID, self.root.name, str(self.root))]
         listed = filter(None, [self._read_worktree(self.root), *self._list_linked(self.git_folders.common)])
@@ -66,7 +66,7 @@ class OpenTrees:
         return [*by_root.values(), *filter(None, moved)]
 
     def read_git_activity(self, worktree: Worktree) -> float:
-        """When git last wrote a worktree's index, in seconds since the epoch; 0 if that is unknown."""
+        """Return the time at which git last wrote a worktree's index, in seconds since the epoch, or 0 if unknown."""
         if self.git_folders:
             with suppress(OSError):
                 index = f"{self.git_folders.common}/{'.' if worktree.id == MAIN_TREE_ID else worktree.id}/index"
@@ -74,7 +74,7 @@ class OpenTrees:
         return 0
 
     def open_root(self, root: Path) -> Tree:
-        """The tree of a worktree's root. For a bare repository, that is its HEAD."""
+        """Open the tree at a worktree's root. For a bare repository, open its HEAD."""
         folders = find_git_folders(root)
         if folders and not _is_worktree(root, folders):
             return self.open_revision("HEAD", self.git)
@@ -85,18 +85,18 @@ class OpenTrees:
         return self.keep_open(root, tree)
 
     def open_named(self, name: str, worktrees: list[Worktree], start: Path) -> Tree:
-        """The worktree with this root, branch or name; else a revision, as the worktree `start` reads it."""
+        """Open the worktree with this root, branch or name, or else a revision as resolved in the worktree `start`."""
         for field in ("root", "branch", "name"):
             roots = [worktree.root for worktree in worktrees if getattr(worktree, field) == name]
             if len(roots) > 1:
-                raise Invalid(f"{len(roots)} worktrees are called {name}", f"give a folder, such as {roots[0]}")
+                raise Invalid(f"{len(roots)} worktrees are called {name}", f"specify a folder, such as {roots[0]}")
             if roots:
                 return self.open_root(Path(roots[0]))
         folders = find_git_folders(start)
         return self.open_revision(name, Git(start, folders) if folders else None)
 
     def open_revision(self, revision: str, git: Git | None) -> Tree:
-        """The tree of a branch, tag or commit."""
+        """Open the tree of a branch, tag or commit."""
         try:
             commit = git.find_commit(revision) if git else None
         except Unavailable as error:
@@ -108,7 +108,7 @@ class OpenTrees:
         return self.open_commit(commit)
 
     def open_commit(self, commit: str | None) -> Tree:
-        """The tree of a commit; an empty one for None."""
+        """Open the tree of a commit, or an empty tree for None."""
         key = f"commits/{commit or 'none'}"
         tree = self.by_key.get(key)
         if tree is None:
@@ -118,28 +118,28 @@ class OpenTrees:
         return self.keep_open(key, tree)
 
     def open_head(self, tree: DiskTree) -> Tree:
-        """The tree of the commit that a folder has checked out; an empty one if there is none."""
+        """Open the tree of the commit that a folder has checked out, or an empty tree if there is none."""
         if tree.git_folders:
-            with suppress(Unavailable):  # the tree is then read as a plain folder, and says so
+            with suppress(Unavailable):  # the tree is then read as a plain folder, with a note
                 return self.open_commit(Git(tree.root, tree.git_folders).read_head().commit)
         return self.open_commit(None)
 
     def learn_submodules(self, tree: DiskTree) -> None:
-        """Have commits listed with the submodules that a worktree has checked out."""
+        """Register a worktree's checked-out submodules, so that commit listings include their files."""
         for top, rules in tree.walker.repositories.items():
             if top and self.git and top not in self.git.submodules:
                 self.git.submodules[top] = rules.git
                 self.by_key = {key: other for key, other in self.by_key.items() if other.kind != "commit"}
 
     def keep_open(self, key: Path | str, tree: Tree) -> Tree:
-        """Note that a tree was used. A virtual tree is added in this way, with its id as the key."""
+        """Mark a tree as recently used. This also adds a virtual tree, with its id as the key."""
         self.by_key.pop(key, None)
         self.by_key[key] = tree
         self._used_by_job.add(key)
         return tree
 
     def is_full(self) -> bool:
-        """Whether more trees or files are open than the limits allow."""
+        """Check whether more trees or files are open than the limits allow."""
         files = sum(len(tree.files) for tree in self.by_key.values())
         return len(self.by_key) > OPEN_TREES_MAX or (files > OPEN_FILES_MAX and len(self.by_key) > 2)
 
@@ -149,9 +149,9 @@ class OpenTrees:
             tree.close()
 
     def make_room(self, spared: Container[Tree], dispensable: Iterable[Path | str]) -> None:
-        """Within a job, get back under the limits: close trees that it has not used, then the `dispensable` ones."""
+        """Close trees during a job until the limits are met: first unused ones, then the `dispensable` ones."""
         unused = [key for key, tree in self.by_key.items() if key not in self._used_by_job and tree not in spared]
-        # Each job takes the siblings in the same order, so the least recently used one is needed next.
+        # Close the newest first. Each job visits the siblings in the same order, so the oldest one is needed next.
         for key in [*reversed(unused), *dispensable]:
             if self.is_full():
                 self.close_tree(key)
@@ -159,7 +159,7 @@ class OpenTrees:
     def close_surplus(self, spared: Sequence[Tree]) -> None:
         """After a job, close the trees whose folder is gone, and the least recently used ones beyond the limits."""
         self._used_by_job.clear()
-        ranks = {tree: rank for rank, tree in enumerate(spared, 1)}  # these go last, in their order
+        ranks = {tree: rank for rank, tree in enumerate(spared, 1)}  # these are closed last, in this order
         for key in sorted(self.by_key, key=lambda key: ranks.get(self.by_key[key], 0)):
             if self.is_full() or (isinstance(key, Path) and not os.access(key, os.F_OK)):
                 self.close_tree(key)
@@ -167,7 +167,7 @@ class OpenTrees:
             self.git.close()
 
     def _list_linked(self, common: Path) -> list[Worktree]:
-        """There may be thousands, so only those whose files have changed are read again."""
+        """List the linked worktrees. There may be thousands, so reread only those whose files have changed."""
         known, self._linked = self._linked, {}
         is_real = cache(lambda folder: git_layout.real_path(Path(folder)) == Path(folder))
         for name in git_layout.list_linked_names(common):
@@ -186,7 +186,7 @@ class OpenTrees:
         worktree = self._read_worktree(root)
         if worktree is None:
             return None
-        if worktree.id != f"worktrees/{private.name}":  # another one was moved there, whose files these are not
+        if worktree.id != f"worktrees/{private.name}":  # a different worktree was moved to that path, so never cache it
             stamps[private] = object()
         return _LinkedWorktree(worktree, root, str(root.parent), stamps)
 

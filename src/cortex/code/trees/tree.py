@@ -1,4 +1,4 @@
-"""What all trees have in common. Used as it is, `Tree` is a commit or a virtual tree."""
+"""The base class of all trees. A plain `Tree` represents a commit or a virtual tree."""
 
 import hashlib
 import os
@@ -13,16 +13,16 @@ from cortex.code.trees.git_layout import real_path
 from cortex.code.trees.model import LINK, FileEntry, PathChange, SkippedPath, TreeKind, compare_files
 from cortex.errors import Invalid, NotFound
 
-# The content of a blob; None if neither git nor the work file has it.
+# Returns the content of a blob, or None if neither git nor the workspace database has it.
 ReadBlob: TypeAlias = Callable[[str], bytes | None]
 
 _LINKS_MAX = 40
 
 
 class Tree:
-    """A mapping from paths to blobs that remembers which paths its view has not caught up with.
+    """A mapping from paths to blobs, which tracks the paths that still need indexing.
 
-    `id` stays the same for as long as the tree exists in its workspace; `name` is what people call it.
+    `id` is stable for as long as the tree exists in its workspace. `name` is for display.
     """
 
     root: Path | None = None
@@ -45,7 +45,7 @@ class Tree:
         return f"{self._digest:016x}"
 
     def apply(self, changes: Iterable[PathChange]) -> None:
-        """Give the changed paths their new entries."""
+        """Set the new entries of the changed paths."""
         for change in changes:
             self._digest ^= _hash_entry(change.path, self.files.pop(change.path, None))
             self._digest ^= _hash_entry(change.path, change.new)
@@ -58,7 +58,7 @@ class Tree:
         self.apply(compare_files(self.files, files))
 
     def copy_files(self, other: "Tree") -> None:
-        """Like `replace_files`, and much quicker for a tree that is still empty."""
+        """Copy another tree's files, like `replace_files` but much faster if this tree is empty."""
         if self.files:
             self.replace_files(other.files)
         else:
@@ -70,36 +70,36 @@ class Tree:
         self.unindexed.update(self.files)
 
     def note_previous(self, changes: Iterable[PathChange]) -> None:
-        """Remember what these changes replaced, the latest last."""
+        """Record the blobs that these changes replaced, with the most recent change last."""
         for change in changes:
             self.previous.pop(change.path, None)
             self.previous[change.path] = change.old.blob if change.old else None
 
     def read(self, path: str) -> bytes:
-        """The exact bytes of a file, or the target of a link. Raises NotFound and TooLarge."""
+        """Return the exact bytes of a file, or the target of a link. Raises NotFound and TooLarge."""
         content = self.read_blob(self.get_entry(path).blob)
         if content is None:
             raise NotFound(f"the content of {path} in {self.name} is not on this machine", "fetch it with git")
         return content
 
     def get_entry(self, path: str) -> FileEntry:
-        """The entry of a file. Raises NotFound."""
+        """Return the entry of a file. Raises NotFound."""
         if path not in self.files:
             raise NotFound(f"there is no file {path} in {self.root or self.name}", "ignored files are left out")
         return self.files[path]
 
     def locate(self, path: str, start: str = "") -> str:
-        """The tree's path for one that a user gave, with links followed. It need not exist.
+        """Convert a user's path to a tree path, following links. The path need not exist.
 
-        A relative path starts at the folder `start`. An absolute path that is not below the root counts from the root.
-        Raises Invalid for a path or link that leads outside the tree.
+        A relative path starts at the folder `start`. An absolute path that is not below the root is taken as relative
+        to the root. Raises Invalid for a path or link that leads outside the tree.
         """
         if "\0" in path:
             raise Invalid("a path cannot contain a NUL character")
         current: str | None = self._strip_root(path) or posixpath.join(start, path.replace(os.sep, "/")).lstrip("/")
         for _ in range(_LINKS_MAX):
             if current is None or (current := posixpath.normpath(current)).partition("/")[0] == "..":
-                raise Invalid(f"{path} leads outside the tree", "give a path inside it")
+                raise Invalid(f"{path} leads outside the tree", "use a path inside the tree")
             link = next((part for part in (current, *paths.ancestors(current)) if self._is_link(part)), None)
             if link is None:
                 return "" if current == "." else current
@@ -108,11 +108,11 @@ class Tree:
         raise Invalid(f"{path} leads into a loop of links")
 
     def list_skipped(self) -> list[SkippedPath]:
-        """The paths that exist but could not be made part of the tree."""
+        """Return the paths that exist but could not be added to the tree."""
         return []
 
     def list_notes(self) -> list[str]:
-        """What a reader of an answer should know about the state of this tree."""
+        """Return notes on the tree's state, to be shown with query results."""
         return []
 
     def close(self) -> None:
@@ -129,7 +129,7 @@ class Tree:
 
 
 def advance_revision(revision: str, change: PathChange) -> str:
-    """The revision that a tree has after a change."""
+    """Return the revision that a tree has after a change."""
     return f"{int(revision, 16) ^ _hash_entry(change.path, change.old) ^ _hash_entry(change.path, change.new):016x}"
 
 

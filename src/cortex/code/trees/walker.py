@@ -27,7 +27,7 @@ _JUNCTION_TAG = 0xA0000003
 
 
 def is_in_tool_folder(root: Path, path: str) -> bool:
-    """Whether an untracked file is left out of the tree because it belongs to a tool."""
+    """Check whether an untracked file is excluded from the tree because it belongs to a tool."""
     if any(name in _TOOL_FOLDERS or name.startswith(paths.STAGING_PREFIX) for name in path.split("/")):
         return True
     folders = filter(None, paths.ancestors(path))
@@ -35,9 +35,9 @@ def is_in_tool_folder(root: Path, path: str) -> bool:
 
 
 class FolderWalker:
-    """Knows the folders of one tree and the rules in each, and watches them.
+    """A walker that tracks and watches the folders of one tree, with the ignore rules of each.
 
-    `excluded` is Cortex's own folder, which may lie inside the tree.
+    `excluded` is Cortex's own folder, which may be inside the tree.
     """
 
     def __init__(self, root: Path, excluded: Path, *, watch: bool) -> None:
@@ -48,22 +48,22 @@ class FolderWalker:
         self.git_failure: str | None = None
         self.skipped: dict[str, SkippedPath] = {}
         self._excluded = excluded.relative_to(root).as_posix() if excluded.is_relative_to(root) else None
-        # None for a folder that is left out but watched, because the reason for leaving it out may go away.
+        # None marks a folder that is excluded but still watched, because the reason for excluding it may go away.
         self._folders: dict[str, _Rules | None] = {}
 
     def poll(self) -> set[str]:
-        """The paths that may have changed since the last walk."""
+        """Return the paths that may have changed since the last walk."""
         changed = self.feed.drain()
         changed |= {paths.parent(path) for path in changed if path.rpartition("/")[2] in _RULE_NAMES}
         for top, rules in self.repositories.items():
             try:
                 changed |= rules.poll()
-            except Unavailable:  # the walk opens the repository again, and reports a failure that lasts
+            except Unavailable:  # the walk reopens the repository, and reports the failure if it persists
                 changed.add(top)
         return changed
 
     def forget(self, changed: Collection[str]) -> tuple[str, ...]:
-        """Drop what is known of paths before they are walked again. Returns the prefixes of the folders among them."""
+        """Drop the cached state of paths before a new walk. Return the prefixes of those that are folders."""
         prefixes = ("",) if "" in changed else tuple(f"{path}/" for path in changed if path in self._folders)
         for folder in [folder for folder in self._folders if f"{folder}/".startswith(prefixes)] if prefixes else ():
             del self._folders[folder]
@@ -78,9 +78,9 @@ class FolderWalker:
         return prefixes
 
     def walk(self, changed: Collection[str]) -> Iterator[tuple[str, os.stat_result]]:
-        """The files of the tree at and below the changed paths.
+        """Yield the files of the tree at and below the changed paths.
 
-        It goes level by level, so that git is asked once for all untracked paths of a level.
+        The walk is breadth-first, so that git is run once for all untracked paths of a level.
         """
         level = self._enter_root() if "" in changed else [p for p in changed if self._folders.get(paths.parent(p))]
         while level:
@@ -93,16 +93,16 @@ class FolderWalker:
             level = below
 
     def skip_unreadable(self, path: str, error: OSError) -> None:
-        """Note a path that cannot be read. One that has vanished needs no note."""
+        """Record a path that cannot be read, unless it no longer exists."""
         if not isinstance(error, FileNotFoundError | NotADirectoryError):
             self.skipped[path] = SkippedPath(paths.printable(path) or ".", "unreadable", error.strerror or "")
 
     def find_repository(self, path: str) -> GitRules | None:
-        """The innermost repository or submodule that holds a path."""
+        """Return the innermost repository or submodule that contains a path."""
         return next((self.repositories[top] for top in paths.ancestors(path) if top in self.repositories), None)
 
     def is_ignored(self, path: str) -> bool:
-        """Whether the rules of the last walk leave a path out. The path need not exist."""
+        """Check whether the rules from the last walk exclude a path. The path need not exist."""
         folder = next((folder for folder in paths.ancestors(path) if folder in self._folders), None)
         if folder is None:
             return False
@@ -129,9 +129,9 @@ class FolderWalker:
                 yield path, status
             elif name not in _TOOL_FOLDERS and not name.startswith(paths.STAGING_PREFIX):
                 untracked[rules][path] = status
-        for rules, found in untracked.items():
-            ignored = rules.select_ignored({path: stat.S_ISDIR(status.st_mode) for path, status in found.items()})
-            yield from ((path, status) for path, status in found.items() if path not in ignored)
+        for rules, statuses in untracked.items():
+            ignored = rules.select_ignored({path: stat.S_ISDIR(status.st_mode) for path, status in statuses.items()})
+            yield from ((path, status) for path, status in statuses.items() if path not in ignored)
 
     def _read_status(self, path: str) -> os.stat_result | None:
         try:
@@ -169,7 +169,7 @@ class FolderWalker:
         return self._include(folder, rules, names) if rules else []
 
     def _choose_nested_rules(self, folder: str, outer: _Rules) -> _Rules | None:
-        """The rules for a folder with a `.git` of its own; None if it is a tree of its own."""
+        """Return the rules for a folder that has its own `.git`, or None if it is a separate tree."""
         is_submodule = isinstance(outer, GitRules) and outer.relative(folder) in outer.tracked.submodules
         if outer.is_tracked(folder) and not is_submodule:
             return outer

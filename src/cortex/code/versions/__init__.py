@@ -1,1 +1,1 @@
-"""Versions of files in the work file: recording them, the trees made of them, the watcher and the budget."""
+"""File versions in the workspace database: their recording, stored trees, the watcher and the size budget."""

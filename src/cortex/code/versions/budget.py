@@ -6,9 +6,9 @@ from cortex.code.storage import transaction
 from cortex.code.versions import listings
 from cortex.db.connect import Tx, integer
 
-# Pruning goes down to this share of the budget, so that it is rare.
+# Prune down to this fraction of the budget, so that pruning is rare.
 _TARGET_SHARE = 0.8
-# The rows of versions may take this share. A row with its index entry has about _ROW_BYTES.
+# Version rows may take this fraction of the budget. A row with its index entry takes about _ROW_BYTES.
 _ROWS_SHARE = 0.25
 _ROW_BYTES = 200
 _ROWS_MIN = 1_000
@@ -17,21 +17,20 @@ _LATEST_IDS = "SELECT max(id) FROM version GROUP BY tree, path"
 
 
 class VersionBudget:
-    """Prunes when the work file has grown by more than the room that was left at the last check."""
+    """The size budget. It prunes once the database has grown by more than the room that was left at the last check."""
 
     def __init__(self, db: Tx, megabytes: int) -> None:
         self.megabytes = megabytes
         self._db = db
-        # What the file held at the last check apart from versions.
+        # The size of everything in the database except versions, as of the last check.
         self._other_bytes = 0
 
     @property
     def limit_bytes(self) -> int:
-        """The budget in bytes."""
         return self.megabytes * 1_000_000
 
     def measure_room(self) -> int:
-        """About how many more bytes fit."""
+        """Estimate the number of bytes left in the budget."""
         return self.limit_bytes + self._other_bytes - _measure_pages(self._db)
 
     def enforce(self) -> None:
@@ -43,28 +42,28 @@ class VersionBudget:
 
 
 def list_pinned(db: Tx) -> set[str]:
-    """The blobs that are never pruned: explicit pins, and the base and current files of trees that are not on disk."""
-    found = db.execute(
+    """Return the blobs that are never pruned: explicit pins, and the base and current files of trees not on disk."""
+    rows = db.execute(
         "SELECT oid FROM pin UNION SELECT oid FROM version"
         f" WHERE id IN ({_LATEST_IDS}) AND tree IN (SELECT id FROM tree WHERE kind != 'disk') AND oid NOT NULL"
     )
-    pinned = {blob for (blob,) in found}
+    pinned = {blob for (blob,) in rows}
     for (base,) in db.execute("SELECT DISTINCT base FROM tree WHERE kind != 'disk'").fetchall():
         pinned.update(entry.blob for entry in listings.read_listing(db, str(base)).values())
     return pinned
 
 
 def measure_versions(db: Tx, pinned: set[str]) -> int:
-    """The bytes that count against the budget."""
+    """Return the number of bytes that count against the budget."""
     return sum(_measure_contents(db, pinned).values()) + _ROW_BYTES * integer(db, "SELECT count(*) FROM version")
 
 
 def prune_versions(tx: Tx, target_bytes: int, limit_bytes: int) -> int:
-    """Drop content until versions take at most `target_bytes`. Returns what they take then."""
+    """Drop content until versions take at most `target_bytes`. Return their new size."""
     _delete_old_rows(tx, max(_ROWS_MIN, int(limit_bytes * _ROWS_SHARE / _ROW_BYTES)))
     listings.delete_unused_listings(tx)
     pinned = list_pinned(tx)
-    # Deleting a base makes another content larger, so one round may not be enough.
+    # Deleting a compression base makes other content larger, so one round may not be enough.
     while (used := measure_versions(tx, pinned)) > target_bytes and (sizes := _measure_contents(tx, pinned)):
         dropped = set()
         for blob in _rank_for_pruning(tx, sizes):
@@ -82,9 +81,9 @@ def prune_versions(tx: Tx, target_bytes: int, limit_bytes: int) -> int:
 
 
 def _rank_for_pruning(db: Tx, sizes: dict[str, int]) -> list[str]:
-    """Unused content first, the last content of each file last; otherwise by age times size.
+    """Sort blobs for pruning: unused first, each file's latest content last, and otherwise by age times size.
 
-    By age alone, one large generated file that keeps changing would push out all source code.
+    With age alone, one large generated file that keeps changing would push out all source code.
     """
     newest = integer(db, "SELECT coalesce(max(id), 0) FROM version")
     ages = dict(db.execute("SELECT oid, ? - max(id) + 1 FROM version GROUP BY oid", (newest,)))
@@ -93,7 +92,7 @@ def _rank_for_pruning(db: Tx, sizes: dict[str, int]) -> list[str]:
 
 
 def _delete_old_rows(tx: Tx, rows_max: int) -> None:
-    """Delete the oldest superseded rows, except the last content of each file, and note from when a tree is whole."""
+    """Delete the oldest superseded rows, except each file's latest content, and update `complete_since`."""
     horizon = tx.execute("SELECT id, at FROM version ORDER BY id DESC LIMIT 1 OFFSET ?", (rows_max,)).get
     if horizon:
         deleted = tx.execute(

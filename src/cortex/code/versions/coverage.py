@@ -1,4 +1,4 @@
-"""When a workspace was not watched. Three small files record it, and all may be deleted."""
+"""Records of the times when a workspace was not watched. They are three small files, which are safe to delete."""
 
 import time
 from contextlib import suppress
@@ -14,13 +14,14 @@ from cortex.base.system.files import replace_whole, stat_or_none
 
 HEARTBEAT_SECONDS = 5
 
-# A watcher that was silent for this long was killed.
+# A watcher with no heartbeat for this long is assumed to have been killed.
 _SILENT_SECONDS_MAX = 60
-# Its modification time is the watcher's last heartbeat.
+# This file's modification time is the watcher's last heartbeat.
 _WATCHED_NAME = "watched.json"
-# Its modification time is when a hook last kept all uncommitted files.
+# This file's modification time is when a hook last saved all uncommitted files.
 _HOOK_NAME = "hook-kept"
-# Its modification time is when a hook last failed. All workspaces share it: the hook may not have found its own yet.
+# This file's modification time is when a hook last failed. All workspaces share it, because a hook can fail before it
+# has found its workspace.
 _MISSED_NAME = "hook-missed"
 
 
@@ -31,7 +32,7 @@ class _WatchPeriod(Struct, frozen=True):
 
 
 class WatchGap(NamedTuple):
-    """The latest time without a watcher. `since` is None if none ran before, `until` if none runs now."""
+    """The latest period without a watcher. `since` is None if none ran before it, and `until` if none runs now."""
 
     since: str | None
     until: str | None
@@ -40,7 +41,7 @@ class WatchGap(NamedTuple):
 
 
 def note_start(folder: Path) -> None:
-    """Record that a watcher begins."""
+    """Record that a watcher has started."""
     _write_period(folder, _WatchPeriod(times.now(), _read_time(folder / _WATCHED_NAME)))
 
 
@@ -55,18 +56,18 @@ def note_heartbeat(folder: Path, *, has_ended: bool = False) -> None:
 
 
 def note_hook(folder: Path) -> None:
-    """Record that a hook has kept the uncommitted files. Raises OSError."""
+    """Record that a hook has saved the uncommitted files. Raises OSError."""
     (folder / _HOOK_NAME).touch(0o600)
 
 
 def note_missed_hook(code_folder: Path) -> None:
-    """Record that a shell command ran although its hook had not kept all uncommitted files. Raises OSError."""
+    """Record that a shell command ran although its hook had not saved all uncommitted files. Raises OSError."""
     code_folder.mkdir(0o700, parents=True, exist_ok=True)
     (code_folder / _MISSED_NAME).touch(0o600)
 
 
 def read_gap(folder: Path) -> WatchGap:
-    """The latest gap, with the last complete and the last failed run of a hook since it began."""
+    """Return the latest gap, with the last successful and the last failed hook run since the gap began."""
     period, status = _read_period(folder), stat_or_none(folder / _WATCHED_NAME)
     since = until = None
     if period and status and (period.has_ended or time.time() - status.st_mtime > _SILENT_SECONDS_MAX):
@@ -91,5 +92,5 @@ def _read_period(folder: Path) -> _WatchPeriod | None:
 
 
 def _write_period(folder: Path, period: _WatchPeriod) -> None:
-    with suppress(OSError):  # watching goes on, and a restore reports a longer gap
+    with suppress(OSError):  # watching continues, and a restore reports a longer gap
         replace_whole(folder / _WATCHED_NAME, msgspec.json.encode(period))

@@ -1,4 +1,4 @@
-"""Keeping a worktree's uncommitted files in the calling process, without the worker or the index."""
+"""Saving a worktree's uncommitted files from the calling process, without the worker or the index."""
 
 import time
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ from cortex.code.versions.store import TreeStore
 from cortex.errors import TimedOut
 
 _BATCH_FILES = 50
-# A file that last changed this long before its latest version is not read again.
+# A file is not read again if it last changed at least this long before its latest version was recorded.
 _SETTLED_MICROS = 3_000_000
 
 
@@ -44,7 +44,7 @@ def keep_dirty_files(folder: Path, root: Path, budget_mb: int, deadline: float) 
             changed = _select_changed(store, row, root, names)
             for start in range(0, len(changed), _BATCH_FILES):
                 if start and time.monotonic() > deadline:
-                    raise TimedOut(f"{len(changed) - start:,} uncommitted files of {root} were not kept in time")
+                    raise TimedOut(f"{len(changed) - start:,} uncommitted files of {root} were not saved in time")
                 recording.record_paths(store, tree, row, changed[start : start + _BATCH_FILES], cause)
     coverage.note_hook(folder)
 
@@ -58,7 +58,7 @@ def _list_dirty(git: Git) -> Iterator[str]:
 
 
 def _select_changed(store: TreeStore, row: StoredTree, root: Path, names: list[str]) -> list[str]:
-    """The files that may differ from their latest version, the most recently written first."""
+    """Return the files that may differ from their latest version, most recently written first."""
     written = {}
     for name in names:
         if paths.printable(name) == name and (status := stat_or_none(root / name)):

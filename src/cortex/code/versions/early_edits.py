@@ -1,4 +1,4 @@
-"""An agent starts in a new worktree at once, so what it writes is kept while all files are still being read."""
+"""Recording of edits in a new worktree before its first scan finishes, since agents start writing at once."""
 
 import time
 
@@ -7,12 +7,12 @@ from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.versions import recording
 from cortex.code.versions.store import TreeStore
 
-# Deletions are recorded only from the first scan on, so it cannot wait for long.
+# Deletions are recorded only from the first scan on, so that scan cannot be postponed for long.
 _POSTPONE_SECONDS_MAX = 2.0
 
 
 class EarlyEdits:
-    """Reads only the files that are newer than the checkout. Its tree is never scanned, and has a feed of its own."""
+    """A recorder for files that are newer than the checkout. Its tree is never scanned, and has its own change feed."""
 
     def __init__(self, store: TreeStore, tree: DiskTree, checked_out_at: float) -> None:
         self._store = store
@@ -22,17 +22,17 @@ class EarlyEdits:
         self._scan_due_at = time.monotonic() + _POSTPONE_SECONDS_MAX
 
     def can_postpone_scan(self) -> bool:
-        """Whether every write is being kept, and the worktree's first scan is not overdue."""
+        """Check whether every write is being recorded, and the worktree's first scan is not overdue."""
         return self._tree.walker.feed.has_events() is not None and time.monotonic() < self._scan_due_at
 
     def record(self) -> None:
-        """Keep what was written since the last call. Without a change feed, only the first call looks."""
+        """Record the files written since the last call. Without a change feed, only the first call does anything."""
         store, tree, walker = self._store, self._tree, self._tree.walker
         if self._has_walked and not walker.feed.has_events():
             return
         changed, self._has_walked = walker.poll(), True
         walker.forget(changed)
-        since = self._checked_out_at  # a file that is moved or copied here may keep its mtime
+        since = self._checked_out_at  # compare ctime too, since a moved or copied file may keep its mtime
         edited = [path for path, status in walker.walk(changed) if max(status.st_mtime, status.st_ctime) >= since]
         if tree.git and edited:
             tree.head = tree.git.read_head()

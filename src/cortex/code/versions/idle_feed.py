@@ -9,12 +9,12 @@ from cortex.code.trees import paths
 from cortex.code.trees.inotify import ChangeFeed
 
 WATCHED_FOLDERS_MAX = 20_000
-# Other programs need watches too: idle worktrees take at most one in so many of the user's.
+# Other programs need watches too, so idle worktrees use at most the user's limit divided by this number.
 _WATCHES_PART = 8
 
 
 class IdleFeed:
-    """Reports in which idle worktrees something was written. Their folders are named relative to `origin`."""
+    """A feed that reports which idle worktrees were written to. Their folders are named relative to `origin`."""
 
     def __init__(self, origin: Path) -> None:
         self._origin = origin
@@ -24,7 +24,7 @@ class IdleFeed:
         self._folders_max = min(WATCHED_FOLDERS_MAX, _read_watch_limit() // _WATCHES_PART)
 
     def covers(self, root: Path) -> bool:
-        """Whether a write in this worktree is reported."""
+        """Check whether writes in this worktree are reported."""
         return root in self._folders_by_root and self._feed is not None and not self._feed.failure
 
     def watch(self, root: Path, files: Iterable[str]) -> None:
@@ -34,7 +34,7 @@ class IdleFeed:
         inner = parents.union(*map(paths.ancestors, parents))
         if len(self._roots_by_folder) + len(inner) > self._folders_max:
             return
-        with suppress(OSError):  # it was removed meanwhile
+        with suppress(OSError):  # the worktree was removed in the meantime
             self._feed = self._feed or ChangeFeed(self._origin, enabled=True)
             self._feed.watch("", self._origin.stat().st_dev)
             top, device = os.path.relpath(root, self._origin), root.stat().st_dev
@@ -44,13 +44,12 @@ class IdleFeed:
                 self._roots_by_folder[folder] = root
 
     def unwatch(self, root: Path) -> None:
-        """Stop watching a worktree."""
         for folder in self._folders_by_root.pop(root, ()):
             if self._roots_by_folder.pop(folder, None) and self._feed:
                 self._feed.unwatch(folder)
 
     def drain(self) -> set[Path]:
-        """The worktrees that changed since the last call. What an overflow hides is left to the scans in turn."""
+        """Return the worktrees that changed since the last call. Periodic scans find changes lost in an overflow."""
         changed = self._feed.drain() if self._feed else ()
         return {root for path in changed if (root := self._roots_by_folder.get(paths.parent(path)))}
 

@@ -1,4 +1,4 @@
-"""Frozen lists of files, stored once for each revision. They outlive the commits that they were read from."""
+"""Immutable file listings, stored once for each revision. They outlive the commits that they were read from."""
 
 import sys
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ from cortex.code.trees.tree import Tree
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt
 
-# A listing is stored whole if more than this share of its files differ from the last whole one.
+# Store a full listing instead of a delta if more than this fraction of its files differ from the last full one.
 _DIFFERING_SHARE_MAX = 0.25
 _decoder = msgpack.Decoder(dict[str, tuple[str, int] | None])
 
@@ -30,7 +30,7 @@ def store_listing(tx: Tx, tree: Tree) -> None:
 
 
 def read_listing(db: Tx, revision: str) -> dict[str, FileEntry]:
-    """The files of a stored revision. Raises Corrupt."""
+    """Return the files of a stored revision. Raises Corrupt."""
     row = db.execute("SELECT parent, files FROM listing WHERE revision = ?", (revision,)).get
     packed = decompress(row[1]) if row else None
     if packed is None:

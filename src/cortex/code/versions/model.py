@@ -12,14 +12,14 @@ Omission: TypeAlias = Literal["secret", "too_large", "budget", "forgotten"]
 OMISSION_TEXTS: dict[Omission | None, str] = {
     "secret": "secrets files are left out",
     "too_large": "it is larger than 16 MB",
-    "budget": "it did not fit into code.versions_mb",
+    "budget": "it exceeded the code.versions_mb budget",
     "forgotten": "it was forgotten",
     None: "neither Cortex nor git has its content any more",
 }
 
 
 class StoredTree(Struct, frozen=True):
-    """A row of the work file's table `tree`. `base` is the revision that it began with."""
+    """A row of the `tree` table in the workspace database. `base` is the revision that the tree began with."""
 
     id: int
     name: str
@@ -36,15 +36,15 @@ class StoredTree(Struct, frozen=True):
 
     @property
     def is_named(self) -> bool:
-        """Whether a user named it. The snapshots that Cortex takes for itself have a slash in their name."""
+        """True if a user named the tree. Cortex's internal snapshots have a slash in their name."""
         return self.kind != "disk" and "/" not in self.name
 
 
 class FileVersion(Struct, frozen=True):
-    """One state of a path in one tree. `blob` is None if the file was deleted; `omitted` says why it is not kept.
+    """One state of a path in one tree. `blob` is None for a deletion; `omitted` says why the content is not stored.
 
-    `cause` is `base` (the tree began with it), `found` (there at first sight), `seen` (by the watcher or a question),
-    `hook`, `shell` (seen around the author's shell command), or the operation of Cortex that wrote it.
+    `cause` is `base` (the tree began with it), `found` (present at the first scan), `seen` (detected by the watcher or
+    a query), `hook`, `shell` (detected around the author's shell command), or the Cortex operation that wrote it.
     """
 
     path: str
@@ -60,5 +60,5 @@ class FileVersion(Struct, frozen=True):
 
     @property
     def entry(self) -> FileEntry | None:
-        """The file as a tree lists it."""
+        """The tree entry for this version, or None for a deletion."""
         return FileEntry(self.blob, self.mode or REGULAR) if self.blob else None

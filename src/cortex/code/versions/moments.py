@@ -1,4 +1,4 @@
-"""Times in a file's history: the forms that every command takes, and a time of day such as `14:30`."""
+"""Parsing of times in a file's history: the usual time formats, plus a time of day such as `14:30`."""
 
 import re
 from datetime import datetime, time, timedelta
@@ -10,7 +10,7 @@ _CLOCK = re.compile(r"\d\d:\d\d(:\d\d)?")
 
 
 def parse_moment(text: str) -> str:
-    """The stored form of a time. One without an offset is local, and a time of day is the last that has passed."""
+    """Parse a time into its stored form. Without an offset it is local, and a time of day means its last occurrence."""
     try:
         return times.read_span(text, times.now())[0]
     except Invalid:
@@ -18,7 +18,7 @@ def parse_moment(text: str) -> str:
 
 
 def _parse_iso(text: str) -> str:
-    """A time of day, or one of the rarer forms of ISO 8601, such as 20260301T0900."""
+    """Parse a time of day, or a rarer form of ISO 8601 such as 20260301T0900."""
     now = datetime.now().astimezone()
     try:
         if _CLOCK.fullmatch(text):
@@ -27,5 +27,5 @@ def _parse_iso(text: str) -> str:
         else:
             moment = datetime.fromisoformat(text).astimezone()
     except (ValueError, OverflowError):
-        raise Invalid(f"{text!r} is not a time", f"give a time of day (14:30), {times.ACCEPTED_FORMS}") from None
+        raise Invalid(f"{text!r} is not a time", f"use a time of day (14:30), {times.ACCEPTED_FORMS}") from None
     return times.canonical(moment)

@@ -12,12 +12,12 @@ from cortex.errors import NotFound, TooLarge
 
 DIFF_CHARACTERS_MAX = 8 << 20
 _CONTEXT_LINES = 3
-# Matching takes quadratic time at worst. A changed stretch that is longer is shown as replaced whole.
+# Matching takes quadratic time at worst, so a longer changed range is shown as entirely replaced.
 _MATCHED_LINES_MAX = 10_000
 
 
 class PatchSide(NamedTuple):
-    """A file before or after a change. `read_text` gives None for a binary one, or raises NotFound or TooLarge."""
+    """A file before or after a change. `read_text` returns None if it is binary, and may raise NotFound or TooLarge."""
 
     path: str
     entry: FileEntry | None
@@ -25,7 +25,6 @@ class PatchSide(NamedTuple):
 
 
 def format_patch(old: PatchSide, new: PatchSide) -> str:
-    """The change of one file in git's format."""
     old_name, new_name = quote_path(f"a/{old.path}"), quote_path(f"b/{new.path}")
     old_file, new_file = (side.entry or FileEntry("", 0) for side in (old, new))
     text = f"diff --git {old_name} {new_name}\n"
@@ -50,7 +49,7 @@ def format_patch(old: PatchSide, new: PatchSide) -> str:
 
 
 def format_hunks(old_text: str, new_text: str) -> Iterator[str]:
-    """The hunks of a unified diff, line by line with their line ends."""
+    """Yield the lines of a unified diff's hunks, with their line endings."""
     old, new = (io.StringIO(text, newline="\n").readlines() for text in (old_text, new_text))
     for group in _LineMatcher(old, new).get_grouped_opcodes(_CONTEXT_LINES):
         first, last = group[0], group[-1]
@@ -62,7 +61,7 @@ def format_hunks(old_text: str, new_text: str) -> Iterator[str]:
 
 
 class _LineMatcher(difflib.SequenceMatcher[str]):
-    """Matches only what lies between the common start and the common end."""
+    """A matcher that skips the common leading and trailing lines."""
 
     def __init__(self, old: list[str], new: list[str]) -> None:
         super().__init__()

@@ -1,7 +1,7 @@
-"""Turning what is on disk into versions.
+"""Recording files on disk as versions.
 
-Questions, hooks and the watcher only name paths. Each file is read here, under the work file's write lock, so versions
-are in order and recorded once, however many observers report a change and however late.
+Queries, hooks and the watcher only report paths. Each file is read here, under the workspace database's write lock, so
+versions are in order and recorded once, even if several observers report a change or report it late.
 """
 
 import os
@@ -24,7 +24,7 @@ from cortex.code.versions.model import FileVersion, StoredTree
 from cortex.code.versions.secret_files import is_secret_file
 from cortex.code.versions.store import TreeStore
 
-# A hook names the author of changes that were seen at most this long before it.
+# A hook can claim authorship of changes that were detected at most this long before it ran.
 CLAIM_SECONDS = 60
 
 _TRANSACTION_BYTES_MAX = 8 << 20
@@ -51,17 +51,17 @@ def record_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
 
 
 def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Iterable[str], cause: str = "seen") -> None:
-    """Add a version for each path that is no longer what its latest version says, and note the tree's commit."""
+    """Add a version for each path that differs from its latest version, and record the tree's commit."""
     waiting = deque(paths)
-    # What is found at first sight belongs to the tree's first moment.
+    # Files from the first scan are dated at the tree's creation.
     at = row.created_at if cause == "found" else ""
     while waiting and is_present(tree):
         with unsynced_transaction(store.db) as tx:
             size, batch_at = 0, at or times.now()
             while waiting and size < _TRANSACTION_BYTES_MAX:
-                with suppress(OSError):  # an unreadable file is not a deleted one; `code status` lists it
-                    found, content = read_disk_file(tree, waiting.popleft())
-                    _record_file(store, tree, row, replace(found, cause=cause, at=batch_at), content)
+                with suppress(OSError):  # do not treat an unreadable file as deleted; `code status` lists it
+                    version, content = read_disk_file(tree, waiting.popleft())
+                    _record_file(store, tree, row, replace(version, cause=cause, at=batch_at), content)
                     size += len(content or b"")
         store.budget.enforce()
     if tree.head.commit and tree.head != (row.branch, row.commit):
@@ -70,26 +70,27 @@ def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Itera
 
 
 def keep_current(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Sequence[str]) -> list[FileVersion]:
-    """Record files that are about to be overwritten, and keep their content even if it was pruned or left to git.
+    """Record files that are about to be overwritten, and store their content even if it was pruned or left to git.
 
-    Returns what is on disk. Raises OSError.
+    Return their current versions. Raises OSError.
     """
     current = []
     with transaction(store.db) as tx:
         for path in paths:
-            found, content = read_disk_file(tree, path)
-            _record_file(store, tree, row, replace(found, cause="seen"), content)
+            version, content = read_disk_file(tree, path)
+            _record_file(store, tree, row, replace(version, cause="seen"), content)
             may_keep = store.budget.megabytes and store.read_latest(row, path).omitted != "forgotten"
-            if found.blob and content is not None and may_keep and not found.omitted:
-                work_file.keep_content(tx, found.blob, content)
-            current.append(found)
+            if version.blob and content is not None and may_keep and not version.omitted:
+                work_file.keep_content(tx, version.blob, content)
+            current.append(version)
     return current
 
 
 def claim_changes(store: TreeStore, row: StoredTree, paths: Sequence[str], author: str) -> None:
-    """Name the author of the latest versions of the paths that a hook reports.
+    """Set the author of the latest versions of the paths that a hook reports.
 
-    A shell command names no paths. It gets the recent versions without an author, until a hook names them.
+    The hook for a shell command reports no paths. It claims all recent versions without an author, but a later hook
+    that names a path overrides that.
     """
     since = times.later(times.now(), seconds=-CLAIM_SECONDS)
     with unsynced_transaction(store.db) as tx:
@@ -106,12 +107,12 @@ def claim_changes(store: TreeStore, row: StoredTree, paths: Sequence[str], autho
 
 
 def is_present(tree: DiskTree) -> bool:
-    """False once a worktree is removed. That deletes no file: its versions go on showing its last state."""
+    """Check whether a worktree still exists. Its removal is not recorded as deletions, so its last state remains."""
     return tree.git_folders is None or find_git_folders(tree.root) == tree.git_folders
 
 
 def read_disk_file(tree: DiskTree, path: str) -> tuple[FileVersion, bytes | None]:
-    """What is at a path now, as a version without a number, and its content. Raises OSError."""
+    """Read a path from disk, and return it as an unnumbered version with its content. Raises OSError."""
     file = tree.root / path
     with suppress(FileNotFoundError, NotADirectoryError):
         status = os.lstat(file)
@@ -122,16 +123,22 @@ def read_disk_file(tree: DiskTree, path: str) -> tuple[FileVersion, bytes | None
             if content is None:
                 blob = blobs.stand_in_blob(status, tree.algorithm)
                 return FileVersion(path, 0, blob, mode, permissions, status.st_size, omitted="too_large"), None
-            found = FileVersion(path, 0, blobs.hash_blob(content, tree.algorithm), mode, permissions, len(content))
-            return replace(found, omitted="secret") if is_secret_file(path, content) else found, content
+            version = FileVersion(path, 0, blobs.hash_blob(content, tree.algorithm), mode, permissions, len(content))
+            return replace(version, omitted="secret") if is_secret_file(path, content) else version, content
     return FileVersion(path, 0), None
 
 
-def _record_file(store: TreeStore, tree: DiskTree, row: StoredTree, found: FileVersion, content: bytes | None) -> None:
-    latest = store.read_latest(row, found.path)
-    if found.entry != latest.entry and (found.blob or not tree.is_hidden(found.path)):
+def _record_file(
+    store: TreeStore, tree: DiskTree, row: StoredTree, version: FileVersion, content: bytes | None
+) -> None:
+    latest = store.read_latest(row, version.path)
+    if version.entry != latest.entry and (version.blob or not tree.is_hidden(version.path)):
         # A folder full of data must not push out other trees' versions when it is first seen.
-        room = store.budget.measure_room() // 2 if found.cause == "found" else store.budget.limit_bytes
-        if content and len(content) > room and not (found.omitted or work_file.has_content(store.db, found.blob or "")):
-            found = replace(found, omitted="budget")
-        store.add_version(row, latest, found, content)
+        room = store.budget.measure_room() // 2 if version.cause == "found" else store.budget.limit_bytes
+        if (
+            content
+            and len(content) > room
+            and not (version.omitted or work_file.has_content(store.db, version.blob or ""))
+        ):
+            version = replace(version, omitted="budget")
+        store.add_version(row, latest, version, content)

@@ -1,4 +1,4 @@
-"""The SQL of the work file's tables `tree`, `version` and `pin`."""
+"""SQL for the `tree`, `version` and `pin` tables of the workspace database."""
 
 from collections.abc import Iterable
 
@@ -10,24 +10,23 @@ from cortex.code.versions.model import FileVersion, StoredKind, StoredTree
 from cortex.db.connect import Tx
 
 _COLUMNS = "path, number, oid, mode, permissions, size, at, author, cause, omitted"
-# The path :path or those below it. "0" is the character after "/".
+# Matches :path and the paths below it. "0" is the character after "/".
 AT_OR_BELOW = "(:path = '' OR path = :path OR (path > :path || '/' AND path < :path || '0'))"
 
 
 def find_tree(db: Tx, name: str) -> StoredTree | None:
-    """The stored tree with this name."""
     row = db.execute("SELECT * FROM tree WHERE name = ?", (name,)).get
     return StoredTree(*row) if row else None
 
 
 def list_trees(db: Tx, kind: StoredKind | None = None) -> list[StoredTree]:
-    """All stored trees or those of a kind, the newest first."""
-    found = db.execute("SELECT * FROM tree WHERE kind = coalesce(?, kind) ORDER BY id DESC", (kind,))
-    return [StoredTree(*row) for row in found]
+    """Return all stored trees, or those of one kind, newest first."""
+    rows = db.execute("SELECT * FROM tree WHERE kind = coalesce(?, kind) ORDER BY id DESC", (kind,))
+    return [StoredTree(*row) for row in rows]
 
 
 def insert_tree(tx: Tx, name: str, kind: StoredKind, base: str, origin: Tree, author: str | None) -> StoredTree:
-    """Add a tree that begins with the listing `base`, which was made from `origin`."""
+    """Add a tree that begins with the listing `base`, which was created from `origin`."""
     source = (None, None) if kind == "disk" else (str(origin.root or origin.name), origin.revision)
     row = tx.execute(
         "INSERT INTO tree VALUES (NULL, ?1, ?2, ?3, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?9) RETURNING *",
@@ -47,7 +46,7 @@ def insert_version(tx: Tx, tree: int, version: FileVersion) -> None:
 
 
 def find_version(db: Tx, tree: int, path: str, number: int | None = None) -> FileVersion | None:
-    """The version of a path with this number, by default the latest."""
+    """Return the version of a path with this number, by default the latest."""
     row = db.execute(
         f"SELECT {_COLUMNS} FROM version WHERE tree = ? AND path = ? AND number = coalesce(?, number)"
         " ORDER BY number DESC LIMIT 1",
@@ -57,51 +56,51 @@ def find_version(db: Tx, tree: int, path: str, number: int | None = None) -> Fil
 
 
 def has_version(db: Tx, path: str, blob: str) -> bool:
-    """Whether a path had this content in any tree."""
+    """Check whether a path had this content in any tree."""
     sql = "SELECT 1 FROM version WHERE tree IN (SELECT id FROM tree) AND path = ? AND oid = ? LIMIT 1"
     return bool(db.execute(sql, (path, blob)).get)
 
 
 def list_file_versions(db: Tx, tree: int, path: str) -> list[FileVersion]:
-    """The versions of one file, the newest first. Unlike `list_versions`, it reads no rows of other paths."""
-    found = db.execute(f"SELECT {_COLUMNS} FROM version WHERE tree = ? AND path = ? ORDER BY number DESC", (tree, path))
-    return [FileVersion(*row) for row in found]
+    """Return the versions of one file, newest first. Unlike `list_versions`, this reads no rows of other paths."""
+    rows = db.execute(f"SELECT {_COLUMNS} FROM version WHERE tree = ? AND path = ? ORDER BY number DESC", (tree, path))
+    return [FileVersion(*row) for row in rows]
 
 
 def list_latest(db: Tx, tree: int, path: str = "", at: str | None = None) -> list[FileVersion]:
-    """The latest version, now or at a time, of each changed path at or below `path`."""
-    found = db.execute(
+    """Return the latest version, now or as of `at`, of each changed path at or below `path`."""
+    rows = db.execute(
         f"SELECT max(number), {_COLUMNS} FROM version"
         f" WHERE tree = :tree AND {AT_OR_BELOW} AND at <= coalesce(:at, at) GROUP BY path",
         {"tree": tree, "path": path, "at": at},
     )
-    return [FileVersion(*row[1:]) for row in found]
+    return [FileVersion(*row[1:]) for row in rows]
 
 
 def list_last_deletions(db: Tx, tree: int) -> list[FileVersion]:
-    """The deletions without an author that were seen after all other changes of a tree."""
-    found = db.execute(
+    """Return the deletions without an author that were detected after all other changes of a tree."""
+    rows = db.execute(
         f"SELECT {_COLUMNS} FROM version WHERE tree = ?1 AND at >"
         " (SELECT coalesce(max(at), '') FROM version WHERE tree = ?1 AND (oid NOT NULL OR cause != 'seen'))",
         (tree,),
     )
-    return [FileVersion(*row) for row in found]
+    return [FileVersion(*row) for row in rows]
 
 
 def list_versions(
     db: Tx, tree: int, path: str, limit: int = -1, *, at: str | None = None, author: str | None = None
 ) -> list[FileVersion]:
-    """The versions at or below a path, the newest first."""
-    found = db.execute(
+    """Return the versions at or below a path, newest first."""
+    rows = db.execute(
         f"SELECT {_COLUMNS} FROM version WHERE tree = :tree AND {AT_OR_BELOW} AND at <= coalesce(:at, at)"
         " AND author IS coalesce(:author, author) ORDER BY id DESC LIMIT :limit",
         {"tree": tree, "path": path, "at": at, "author": author, "limit": limit},
     )
-    return [FileVersion(*row) for row in found]
+    return [FileVersion(*row) for row in rows]
 
 
 def set_author(tx: Tx, tree: int, version: FileVersion, author: str, cause: str) -> None:
-    """Say who made a version that was recorded before that was known."""
+    """Set the author of a version that was recorded before its author was known."""
     tx.execute(
         "UPDATE version SET author = ?, cause = ? WHERE tree = ? AND path = ? AND number = ?",
         (author, cause, tree, version.path, version.version),
@@ -109,7 +108,7 @@ def set_author(tx: Tx, tree: int, version: FileVersion, author: str, cause: str)
 
 
 def pin_contents(tx: Tx, owner: str, blobs: Iterable[str]) -> None:
-    """Exempt kept contents from pruning until `unpin_contents`. Forgetting still erases them."""
+    """Exempt stored contents from pruning until `unpin_contents`. Forgetting still erases them."""
     tx.executemany("INSERT OR IGNORE INTO pin VALUES (?, ?)", [(owner, blob) for blob in blobs])
 
 

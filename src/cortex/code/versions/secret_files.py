@@ -1,4 +1,4 @@
-"""Which files hold secrets, and so are never copied into the work file or the index."""
+"""Detection of secrets files, which are never copied into the workspace database or the index."""
 
 import fnmatch
 import re
@@ -28,18 +28,18 @@ _NAMES = (
 _SECRET_NAME = re.compile("|".join(map(fnmatch.translate, _NAMES)))
 _BACKUP_ENDING = re.compile(r"(~|\.bak|\.old|\.orig)\Z")
 _TEMPLATE_ENDINGS = (".example", ".sample", ".template", ".dist")
-# A key file under any name, or a service account's JSON. Source code that quotes a key is still kept.
+# Matches a private key file of any name, or a service account's JSON, but not source code that quotes a key.
 _KEY_FILE = re.compile(rb'(?:\A\s*|"private_key":\s*")-----BEGIN [A-Z ]*PRIVATE KEY')
 _SEARCHED_BYTES = 1_024
 
 
 def mask_hash(blob: str | None) -> str | None:
-    """Zeros in place of the hash of a hidden file, against which guesses of a short password could be tested."""
+    """Replace a hidden file's hash with zeros, since the hash could be used to test guesses of a short password."""
     return blob and "0" * len(blob)
 
 
 def is_secret_file(path: str, content: bytes = b"") -> bool:
-    """Whether the name or the beginning of a file marks it as one of secrets."""
+    """Check whether a file's name or first bytes mark it as a secrets file."""
     parts = _BACKUP_ENDING.sub("", path.lower()).split("/")
     is_named = _SECRET_NAME.match(parts[-1]) or "/".join(parts[-2:]) in _NAMES
     return bool((is_named and not parts[-1].endswith(_TEMPLATE_ENDINGS)) or _KEY_FILE.search(content[:_SEARCHED_BYTES]))

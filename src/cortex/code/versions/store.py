@@ -28,7 +28,7 @@ _TRUNKS = ("refs/remotes/origin/HEAD", "refs/heads/main", "refs/heads/master")
 
 
 class VirtualTree(Tree):
-    """A tree read from the work file: a fork, a snapshot, a source, or the last state of a removed worktree."""
+    """A tree stored in the workspace database: a fork, snapshot, source, or a removed worktree's last state."""
 
     def __init__(self, row: StoredTree, trees: OpenTrees) -> None:
         super().__init__(f"virtual/{row.id}", row.name, "virtual", trees.read_blob)
@@ -42,21 +42,21 @@ class VirtualTree(Tree):
 
 
 class TreeStore:
-    """For one thread at a time. What it writes joins the caller's transaction, if there is one."""
+    """The stored trees of a workspace. It is not thread-safe, and its writes join any open transaction."""
 
     def __init__(self, db: Tx, trees: OpenTrees, budget_mb: int) -> None:
         self.db = db
         self.trees = trees
         self.budget = VersionBudget(db, budget_mb)
-        # Its results are shared: do not change them.
+        # The cached listings are shared, so callers must not modify them.
         self.read_listing = lru_cache(_CACHED_LISTINGS)(partial(listings.read_listing, db))
 
     def name_root(self, root: Path) -> str:
-        """The name under which the versions of a folder are stored."""
+        """Return the name under which the versions of a folder are stored."""
         return MAIN_TREE_NAME if root == self.trees.root else str(root)
 
     def find_row(self, tree: Tree) -> StoredTree | None:
-        """The current row of a tree; None for a commit, and for a folder that was never recorded."""
+        """Return the current row of a tree, or None for a commit or a folder that was never recorded."""
         if isinstance(tree, VirtualTree):
             row = rows.find_tree(self.db, tree.name)
             if row is None or row.id != tree.row.id:
@@ -65,13 +65,13 @@ class TreeStore:
         return rows.find_tree(self.db, self.name_root(tree.root)) if tree.root else None
 
     def find_removed(self, name: str, root: Path) -> StoredTree | None:
-        """The newest recorded worktree that had this root, or this name for its folder or branch."""
+        """Return the newest recorded worktree that had this root, or this folder or branch name."""
         linked = (row for row in rows.list_trees(self.db, "disk") if row.name != MAIN_TREE_NAME)
         named = (row for row in linked if str(root) == row.name or name in {Path(row.name).name, row.branch})
         return next(named, None)
 
     def open_tree(self, row: StoredTree) -> VirtualTree:
-        """A stored tree as it is now."""
+        """Open a stored tree in its current state."""
         tree = self.trees.by_key.get(f"virtual/{row.id}")
         if not isinstance(tree, VirtualTree) or tree.row.created_at != row.created_at:
             tree = VirtualTree(row, self.trees)
@@ -80,7 +80,7 @@ class TreeStore:
         return tree
 
     def open_base(self, row: StoredTree) -> Tree:
-        """A stored tree as it began."""
+        """Open a stored tree in its initial state."""
         key = f"bases/{row.base}/{row.commit}"
         tree = self.trees.by_key.get(key)
         if tree is None:
@@ -90,45 +90,44 @@ class TreeStore:
         return self.trees.keep_open(key, tree)
 
     def refresh(self, tree: VirtualTree) -> None:
-        """Take over what other processes wrote, or what a rollback undid."""
+        """Reload a tree if another process wrote to it or a rollback undid a write."""
         with self.db:
             tree.row = self.find_row(tree) or tree.row
             if tree.revision != tree.row.revision:
                 tree.replace_files(self.list_files(tree.row))
 
     def list_files(self, row: StoredTree) -> dict[str, FileEntry]:
-        """The files of a stored tree."""
         latest = {version.path: version.entry for version in rows.list_latest(self.db, row.id)}
         return {path: entry for path, entry in (self.read_listing(row.base) | latest).items() if entry}
 
     def list_changes(self, row: StoredTree) -> list[PathChange]:
-        """What a stored tree changed against its base, without opening it."""
+        """Return a stored tree's changes from its base, without opening the tree."""
         latest = rows.list_latest(self.db, row.id)
         changes = (PathChange(each.path, self.read_listing(row.base).get(each.path), each.entry) for each in latest)
         return [change for change in changes if change.old != change.new]
 
     def read_base_version(self, row: StoredTree, path: str) -> FileVersion:
-        """Version 1 for a file of the base, else version 0, which stands for "no such file"."""
+        """Return version 1 for a file in the base, or else version 0, which means "no such file"."""
         entry = self.read_listing(row.base).get(path)
         return FileVersion(path, 1, entry.blob, entry.mode, at=row.created_at) if entry else FileVersion(path, 0)
 
     def read_latest(self, row: StoredTree, path: str) -> FileVersion:
-        """The current version of a path."""
+        """Return the current version of a path."""
         return rows.find_version(self.db, row.id, path) or self.read_base_version(row, path)
 
     def select_taken_by_removal(self, row: StoredTree) -> dict[str, FileVersion]:
-        """The last content of the files that a removed worktree may have lost to its removal.
+        """Return the last versions of files whose deletion may have been part of removing the worktree.
 
-        A removal that takes a while, as with a large ignored folder, is first seen as deletions of files. Only a
-        deletion that has an author or was committed is known to be meant.
+        A slow removal, as with a large ignored folder, is first detected as deletions of single files. Only a deletion
+        that has an author or was committed is known to be intended.
         """
         git, deletions = self.trees.git, rows.list_last_deletions(self.db, row.id)
         if git and deletions:
-            with suppress(Unavailable):  # git has collected the commit
+            with suppress(Unavailable):  # git has garbage-collected the commit
                 tip = git.find_commit(f"refs/heads/{row.branch}") if row.branch else None
                 committed = self.trees.open_commit(tip or row.commit).files
-                meant = self.read_listing(row.base).keys() - committed.keys()
-                deletions = [each for each in deletions if each.path not in meant]
+                intended = self.read_listing(row.base).keys() - committed.keys()
+                deletions = [each for each in deletions if each.path not in intended]
         previous = (
             rows.find_version(self.db, row.id, each.path, each.version - 1) or self.read_base_version(row, each.path)
             for each in deletions
@@ -147,22 +146,22 @@ class TreeStore:
         return new
 
     def fork_tree(self, origin: Tree, name: str, author: str, kind: StoredKind = "virtual") -> StoredTree:
-        """A new tree with the files of a refreshed one, except secrets files and oversized ones that git lacks.
+        """Copy a refreshed tree into a new stored tree, except secrets files and oversized files that git lacks.
 
         Only the first fork of a revision reads files. Raises Conflict and ChangedMeanwhile.
         """
         # A virtual tree has nothing to lose before its first write, which is synced.
         with (unsynced_transaction if kind == "virtual" else transaction)(self.db) as tx:
             if rows.find_tree(tx, name):
-                raise Conflict(f"a tree named {name} exists already", "choose another name")
+                raise Conflict(f"a tree named {name} already exists", "choose another name")
             base = tx.execute("SELECT base FROM tree WHERE origin_revision = ? LIMIT 1", (origin.revision,)).get
             return rows.insert_tree(tx, name, kind, base or self._freeze(origin), origin, author)
 
     def open_trunk(self, commit: str | None) -> Tree:
-        """The last ancestor of a commit on the main branch. Git is trusted with that; other branches get deleted."""
+        """Open a commit's last ancestor on the main branch. Only that branch is trusted to stay in git."""
         git = self.trees.git
         if git and commit:
-            with suppress(Unavailable):  # without git, everything is kept
+            with suppress(Unavailable):  # without git, every file is stored
                 present = git.run("for-each-ref", "--format=%(refname)", *_TRUNKS).split()
                 trunk = next((name for name in _TRUNKS if name in present), None)
                 return self.trees.open_commit(git.find_merge_base(commit, trunk) if trunk else commit)

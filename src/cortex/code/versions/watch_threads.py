@@ -1,4 +1,4 @@
-"""Which workspaces the worker watches, each in a thread. A small file in each lets the next worker go on."""
+"""The worker's watcher threads, one per workspace. A small file in each workspace lets the next worker resume."""
 
 import logging
 import threading
@@ -23,7 +23,7 @@ from cortex.code.versions.watcher import POLL_SECONDS, WorktreeWatcher
 
 # A workspace is in use for this long after its last job or change.
 IN_USE_SECONDS = 24 * 3_600
-# Of the workspaces in use, so many are watched. Those under `cortex vfs watch` come on top.
+# The maximum number of workspaces in use to watch, not counting those under `cortex vfs watch`.
 WATCHED_MAX = 12
 
 _ORDER_FILE_NAME = "watch.json"
@@ -36,7 +36,7 @@ logger = logging.getLogger("cortex.code.worker")
 
 
 class WatchOrder(Struct, frozen=True):
-    """How a workspace is watched. With `always`, the worker does not end for idleness."""
+    """The watch settings of a workspace. With `always`, the worker does not exit when idle."""
 
     budget_mb: int = 0
     always: bool = False
@@ -44,7 +44,7 @@ class WatchOrder(Struct, frozen=True):
 
 
 class WatchThread(threading.Thread):
-    """Watches the workspace in `folder` until it is stopped, unused or deleted."""
+    """A thread that watches the workspace in `folder` until it is stopped, or the workspace is unused or deleted."""
 
     def __init__(self, folder: Path, order: WatchOrder) -> None:
         super().__init__(name="cortex-code-watcher", daemon=True)
@@ -76,7 +76,7 @@ class WatchThread(threading.Thread):
         while self._is_wanted() and self._path.exists():
             try:
                 self._watch()
-            except Exception as error:  # logged and shown by `vfs status`; a full disk must not end the watching
+            except Exception as error:  # shown by `vfs status`; a full disk must not stop the watcher
                 logger.exception("watching %s failed", self._path.parent.name)
                 self.failure = str(error)
                 self.has_polled.set()
@@ -90,7 +90,7 @@ class WatchThread(threading.Thread):
         return is_in_use and self.order.budget_mb > 0 and not self.stopping.is_set()
 
     def _watch(self) -> None:
-        """Returns when the work file was replaced, or the root moved or became a repository."""
+        """Watch until the workspace database is replaced, or the root moves or becomes a repository."""
         identity, code_folder = identify_file(self._path), real_path(self._path.parents[1])
         with closing(work_file.open_work_file(self._path)) as db:
             root = work_file.read_record(db, "").root
@@ -119,14 +119,14 @@ class WatchThread(threading.Thread):
 
 
 class WatchThreads:
-    """The watching threads of this process, by the folder of their workspace."""
+    """The watcher threads of this process, by workspace folder."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._threads: dict[Path, WatchThread] = {}
 
     def resume(self, code_folder: Path) -> None:
-        """Watch what the last worker watched."""
+        """Resume watching the workspaces that the previous worker watched."""
         orders = {path.parent: _read_order(path.parent) for path in code_folder.glob(f"[!.]*/{_ORDER_FILE_NAME}")}
         with self._lock:
             for place, folder in enumerate(sorted(orders, key=lambda folder: -orders[folder].used_at)):
@@ -134,7 +134,7 @@ class WatchThreads:
                     self._start(folder, orders[folder])
 
     def watch(self, folder: Path, budget_mb: int, *, always: bool | None = None) -> WatchThread:
-        """Note that a workspace is in use, and watch it. `always` stays as it was unless it is given."""
+        """Mark a workspace as in use, and watch it. If `always` is None, its saved value is kept."""
         with self._lock:
             thread = self._threads.get(folder)
             saved = thread.order if thread else _read_order(folder)
@@ -142,7 +142,7 @@ class WatchThreads:
             is_same = (saved.budget_mb, saved.always) == (order.budget_mb, order.always)
             if not is_same or order.used_at - saved.used_at > _SAVE_SECONDS:
                 saved = order
-                with suppress(OSError):  # this worker watches all the same
+                with suppress(OSError):  # this worker can still watch
                     replace_whole(folder / _ORDER_FILE_NAME, msgspec.json.encode(order))
             if thread is None or not thread.is_alive():
                 thread = self._start(folder, saved)
@@ -153,7 +153,7 @@ class WatchThreads:
             return thread
 
     def is_needed(self, idle_seconds: float) -> bool:
-        """Whether the worker has to stay: it was told to, or files changed lately."""
+        """Check whether the worker must keep running, because of `always` or recent file changes."""
         with self._lock:
             running = [thread for thread in self._threads.values() if thread.is_alive()]
         return any(thread.order.always or time.time() - thread.used_at < idle_seconds for thread in running)

@@ -1,4 +1,4 @@
-"""Watching all worktrees of one workspace, so that versions are kept while nobody asks a question."""
+"""The watcher for all worktrees of one workspace, which records versions even when no queries arrive."""
 
 import time
 from array import array
@@ -21,29 +21,30 @@ from cortex.db.connect import integer
 from cortex.errors import CortexError
 
 POLL_SECONDS = 0.1
-# What is promised for a worktree with a change feed: a poll, the wait for deletions, and the work itself.
+# The promised recording delay for a worktree with a change feed. It covers a poll, the wait for deletions, and the work
+# itself.
 DELAY_SECONDS = 0.5
 # The most recently active worktrees stay open. The others are opened when written to, and scanned in turn.
 OPEN_WORKTREES_MAX = 16
 OPEN_FILES_MAX = 100_000
 
-# Deletions wait until they stop coming: if the whole worktree is being removed, they are not recorded.
+# Deletions are recorded only after a quiet period, so that none is recorded if the whole worktree is being removed.
 _DELETIONS_QUIET_SECONDS = 0.25
 _DELETIONS_SECONDS_MAX = 5.0
 _LIST_SECONDS = 2.0
 _TURN_SECONDS = 1.0
 _RETRY_SECONDS = 1.0
-# After a scan, the watcher rests this many times the processor time that it took.
+# After a scan, the watcher sleeps for this many times the CPU time that the scan took.
 _REST_FACTOR = 20
 
 
 @dataclass
 class _Worktree:
-    """`tree` is None while it is not open. `active_at` is of the wall clock, the other times of the monotonic one."""
+    """A watched worktree. `tree` is None while it is closed. `active_at` is wall time; other times are monotonic."""
 
     root: Path
     active_at: float
-    # Tells it from a later worktree at the same root.
+    # Distinguishes this worktree from a later one at the same root.
     identity: object
     tree: DiskTree | None = None
     early_edits: EarlyEdits | None = None
@@ -55,7 +56,7 @@ class _Worktree:
 
 
 class WorktreeWatcher:
-    """One thread calls `poll`. Others may read `changed_at`, `delay_seconds`, `failures` and `count`."""
+    """The watcher. One thread calls `poll`; others may read `changed_at`, `delay_seconds`, `failures` and `count`."""
 
     def __init__(self, store: TreeStore, own_folder: Path) -> None:
         self.changed_at = 0.0
@@ -72,7 +73,7 @@ class WorktreeWatcher:
         self._last_version = integer(store.db, "SELECT coalesce(max(id), 0) FROM version")
 
     def poll(self, is_job_running: Callable[[], bool] = lambda: False) -> None:
-        """Record what changed since the last call. The first scan of a new worktree waits briefly for a running job."""
+        """Record changes since the last call. The first scan of a new worktree waits briefly for a running job."""
         self._list_worktrees()
         self._poll_open()
         self._wake_changed()
@@ -87,7 +88,7 @@ class WorktreeWatcher:
                 self._visit(worktree, self._open)
                 self._poll_open()
                 if worktree.tree and len(worktree.tree.files) * room > OPEN_FILES_MAX:
-                    break  # the next poll knows how many fit
+                    break  # the next poll recomputes how many fit
         if others and time.monotonic() > self._next_turn:
             turn = min(others, key=lambda worktree: worktree.visited_at)
             self._visit(turn, self._open)
@@ -106,7 +107,7 @@ class WorktreeWatcher:
         self._idle_feed.close()
 
     def _estimate_idle_delay(self, idle: Sequence[_Worktree]) -> float:
-        """One scan if the idle feed covers them all, else a whole round of turns."""
+        """Estimate the delay: one scan if the idle feed covers all idle worktrees, otherwise a full round of scans."""
         if all(self._idle_feed.covers(worktree.root) for worktree in idle):
             return max((worktree.rest_seconds / _REST_FACTOR for worktree in idle), default=0)
         return len(idle) * self._turn_seconds
@@ -118,7 +119,7 @@ class WorktreeWatcher:
             worktree.active_at, worktree.rest_seconds = time.time(), 0.0
 
     def _make_idle(self, worktree: _Worktree) -> None:
-        """Its own feed is read once more after the idle feed has taken over, so that no write falls in between."""
+        """Move a worktree to the idle feed. Read its own feed once more afterwards, so that no write is missed."""
         if tree := worktree.tree:
             if not tree.walker.feed.failure:
                 self._idle_feed.watch(worktree.root, tree.files)
@@ -159,7 +160,7 @@ class WorktreeWatcher:
     def _poll_open(self) -> None:
         for worktree in self._worktrees.values():
             if worktree.early_edits:
-                with suppress(CortexError, OSError):  # its first scan reports a failure that lasts
+                with suppress(CortexError, OSError):  # the first scan reports the failure if it persists
                     worktree.early_edits.record()
         reported = self._list_reported()
         opened = [(worktree, worktree.tree) for worktree in self._worktrees.values() if worktree.tree]
@@ -171,7 +172,7 @@ class WorktreeWatcher:
                 self._visit(worktree, lambda each: self._refresh(each, reported.get(each.root, [])))
 
     def _list_reported(self) -> dict[Path, list[str]]:
-        """The paths of which others recorded a state that this watcher did not see, and so would not see end."""
+        """Return the paths for which another process recorded a state that this watcher missed, and so must recheck."""
         reported: dict[Path, list[str]] = {}
         sql = "SELECT version.id, name, path, oid, cause FROM version JOIN tree ON tree.id = tree"
         sql += " WHERE version.id > ? ORDER BY version.id"
@@ -186,7 +187,9 @@ class WorktreeWatcher:
         return reported
 
     def _visit(self, worktree: _Worktree, action: Callable[[_Worktree], None]) -> None:
-        """A worktree that fails is opened anew later, and the others go on."""
+        """Run an action on a worktree. If it fails, close the worktree to be reopened later, so the others can
+        continue.
+        """
         started = time.thread_time()
         try:
             action(worktree)
@@ -194,8 +197,8 @@ class WorktreeWatcher:
         except (CortexError, OSError) as error:
             worktree.failure = f"{worktree.root}: {error}"
             self._close(worktree)
-        least = _RETRY_SECONDS if worktree.failure else 0
-        worktree.rest_seconds = max(least, (time.thread_time() - started) * _REST_FACTOR)
+        rest_min = _RETRY_SECONDS if worktree.failure else 0
+        worktree.rest_seconds = max(rest_min, (time.thread_time() - started) * _REST_FACTOR)
         worktree.visited_at = time.monotonic()
 
     def _open(self, worktree: _Worktree) -> None:
@@ -214,7 +217,7 @@ class WorktreeWatcher:
             poll_others()
 
         try:
-            # A fingerprint only confirms an entry, so the scan starts from the likeliest ones.
+            # A fingerprint can only confirm an existing entry, so start the scan from the most likely entries.
             with store.db:
                 if row := store.find_row(tree):
                     tree.assume_files(store.list_files(row), row.revision)
@@ -223,7 +226,7 @@ class WorktreeWatcher:
             tree.refresh(apply_and_poll, poll_others)
             trees.learn_submodules(tree)
             is_listed = self._worktrees.get(worktree.root) is worktree
-            if is_listed and (tree.git_folders or not trees.git_folders):  # else it was removed since it was listed
+            if is_listed and (tree.git_folders or not trees.git_folders):  # otherwise it has been removed
                 recording.record_tree(store, tree)
                 worktree.tree = tree
         finally:
@@ -267,13 +270,13 @@ def _end_early_edits(worktree: _Worktree) -> None:
 
 
 def _identify_worktree(root: Path) -> object:
-    """Git writes the `.git` file of a linked worktree once. The main worktree's is a folder, which keeps changing."""
+    """Identify a linked worktree by its `.git` file, which git writes only once. Return None for the main worktree."""
     with suppress(OSError):
         return None if (root / ".git").is_dir() else stamp_status((root / ".git").stat())
     return None
 
 
 def _is_being_added(root: Path) -> bool:
-    """`git worktree add` locks a worktree while it checks the files out, and writes the index last."""
+    """Check whether `git worktree add` is still running. It locks the worktree, and writes the index last."""
     folders = find_git_folders(root)
     return bool(folders and (folders.private / "locked").exists() and not (folders.private / "index").exists())

@@ -1,1 +1,1 @@
-"""Reading, writing and restoring files, alike on trees on disk and virtual ones."""
+"""The virtual file system: reading, writing and restoring files in trees on disk and in virtual trees."""

@@ -1,4 +1,4 @@
-"""Telling what git put into a folder from uncommitted work, by the commits that the folder had checked out."""
+"""Distinguishing files that git checked out from uncommitted work, using the commits that a folder has been on."""
 
 import hashlib
 import re
@@ -34,7 +34,7 @@ class _HeadMove(NamedTuple):
 
 
 class CheckoutHistory:
-    """The committed contents of a tree's paths. A stash is not a commit here, since it can be dropped."""
+    """The committed contents of a tree's paths. A stash does not count as a commit, since it can be dropped."""
 
     def __init__(self, source: VersionedTree, *listings: Mapping[str, FileEntry]) -> None:
         self._source = source
@@ -44,16 +44,16 @@ class CheckoutHistory:
         tree = source.tree
         git = tree.git if isinstance(tree, DiskTree) else source.workspace.trees.git
         if git and tree.head.commit:
-            with suppress(Unavailable):  # git has collected the commits of a removed worktree
+            with suppress(Unavailable):  # git has garbage-collected the commits of a removed worktree
                 self._read_commits(git, tree.head.commit, has_reflog=isinstance(tree, DiskTree))
 
     def is_committed(self, version: FileVersion) -> bool:
-        """Whether a commit has this content at this path, also after git converted its line ends or used LFS."""
+        """Check whether a commit has this content at this path, allowing for line-ending conversion and LFS."""
         known = self._blobs[version.path] | {each[version.path].blob for each in self._listings if version.path in each}
         return version.blob in known or bool(known and known & self._list_conversions(version))
 
     def was_committed_after(self, version: FileVersion, at: str) -> bool:
-        """Whether this state, which may be a deletion, was committed from this folder after a time."""
+        """Check whether this version, which may be a deletion, was committed from this folder after the time `at`."""
         blobs = [version.blob, *self._list_conversions(version)]
         return any(self._committed_at.get((version.path, blob), "") > at for blob in blobs)
 
@@ -87,15 +87,15 @@ def _read_reflog(git: Git) -> list[_HeadMove]:
 
 
 def _date_commit(git: Git, move: _HeadMove) -> str:
-    """Git's dates are whole seconds, and an agent edits and commits within one. The object's file is more exact."""
+    """Return a commit's time, preferably from its object file, since git's whole seconds are too coarse for agents."""
     seconds: float = move.seconds
-    with suppress(OSError):  # it was packed
+    with suppress(OSError):  # the object has been packed
         seconds = (git.folders.common / "objects" / move.commit[:2] / move.commit[2:]).stat().st_mtime
     return times.canonical(datetime.fromtimestamp(seconds, UTC))
 
 
 def _list_changes(git: Git, lines: list[str]) -> list[tuple[str, str, str, str]]:
-    """Commit, path, old blob and new blob. Each line is a commit, optionally with the commit to compare it to."""
+    """Return (commit, path, old blob, new blob) tuples. Each line is a commit, optionally with one to compare it to."""
     stdin = "".join(f"{line}\n" for line in lines).encode()
     fields = iter(git.run("diff-tree", "--stdin", "-r", "-m", "-z", "--root", "--no-renames", stdin=stdin).split("\0"))
     changes, commit = [], ""

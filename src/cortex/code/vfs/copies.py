@@ -30,7 +30,7 @@ SOURCE_BYTES_MAX = 1 << 30
 
 
 def snapshot_tree(ctx: JobContext, job: jobs.SnapshotTree) -> results.CopiedTree:
-    """Snapshots without a name are numbered."""
+    """Create a snapshot. Without a name, it gets a numbered one."""
     with open_versions(ctx, job) as opened:
         numbered = (f"snapshot-{number}" for number in count(1))
         name = job.name or next(name for name in numbered if not rows.find_tree(opened.store.db, name))
@@ -38,13 +38,13 @@ def snapshot_tree(ctx: JobContext, job: jobs.SnapshotTree) -> results.CopiedTree
 
 
 def fork_tree(ctx: JobContext, job: jobs.ForkTree) -> results.CopiedTree:
-    """Uncommitted files come along."""
+    """Fork a tree, including its uncommitted files."""
     with open_versions(ctx, job) as opened:
         return _copy_opened(opened, job.name, "virtual")
 
 
 def import_source(ctx: JobContext, job: jobs.ImportSource) -> results.CopiedTree:
-    """All content is copied, so the source outlives its folder."""
+    """Import a folder as a source. All content is copied, so the source outlives the folder."""
     folder = _find_source_folder(ctx, job.folder)
     with access.open_workspace(ctx, job) as workspace:
         db, trees = workspace.work_db, workspace.trees
@@ -54,7 +54,7 @@ def import_source(ctx: JobContext, job: jobs.ImportSource) -> results.CopiedTree
             if sum(size for size in sizes if size <= CONTENT_BYTES_MAX) > SOURCE_BYTES_MAX:
                 raise TooLarge(f"{folder} holds more than 1 GB", "import a folder inside it")
             tree.refresh(tree.apply, ctx.progress)
-            tree.head = GitHead()  # its commit means nothing to this workspace's git
+            tree.head = GitHead()  # its commit belongs to another repository
             with transaction(db):
                 for row in rows.list_trees(db, "source"):
                     if row.origin == str(folder) and row.name in _list_names(job, folder):
@@ -65,7 +65,7 @@ def import_source(ctx: JobContext, job: jobs.ImportSource) -> results.CopiedTree
 
 
 def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
-    """The history of a worktree is not dropped; it is pruned or forgotten."""
+    """Delete a named tree. A worktree's history cannot be dropped, only pruned or forgotten."""
     with access.open_workspace(ctx, job) as workspace, transaction(workspace.work_db) as tx:
         row = rows.find_tree(tx, job.name)
         if row is None or not row.is_named:
@@ -77,7 +77,9 @@ def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
         else:
             owners.require_tree_owner(tx, ctx.caller, row)
         if not job.force and (changes := select_unflushed(tx, row.id, workspace.store.list_changes(row))):
-            raise Conflict(f"{row.name} has {counted(len(changes), 'changed file')}", "add --force to lose them")
+            raise Conflict(
+                f"{row.name} has {counted(len(changes), 'changed file')}", "add --force to discard the changes"
+            )
         release_tree(tx, workspace.store.open_tree(row).id)
         rows.delete_tree(tx, row.name)
         return results.DroppedTree(row.name)
@@ -91,12 +93,12 @@ def _find_source_folder(ctx: JobContext, name: str) -> Path:
     if not ctx.caller.may_register:
         raise Forbidden("only an admin of all projects may import a folder of this machine")
     if ctx.caller.folder is None and not Path(name).is_absolute():
-        raise Invalid("folder must be an absolute path on the node's machine")
+        raise Invalid("folder must be an absolute path on the server's machine")
     folder = access.expand_folder(name, Path(ctx.caller.folder or "/"))
     if not (os.access(folder, os.R_OK) and folder.is_dir()):
-        raise NotFound(f"there is no folder {folder} to read", "clone or unpack the source first")
+        raise NotFound(f"the folder {folder} does not exist or cannot be read", "clone or unpack the source first")
     if locating.is_too_wide(folder) or folder.is_relative_to(ctx.settings.folder.resolve()):
-        raise Invalid(f"{folder} cannot be a source", "give a project's folder")
+        raise Invalid(f"{folder} cannot be a source", "specify a project's folder")
     return folder
 
 
@@ -104,7 +106,7 @@ def _is_taken(workspace: Workspace, name: str) -> bool:
     with suppress(NotFound):
         workspace.tree(name)
         return True
-    # Outside git, the name of a folder in the root stands for that folder.
+    # Outside git, the name of a top-level folder already refers to that folder.
     return workspace.trees.git is None and (workspace.trees.root / name).is_dir()
 
 
@@ -115,7 +117,7 @@ def _copy_opened(opened: VersionedTree, name: str, kind: StoredKind) -> results.
 
 def _copy_tree(ctx: JobContext, workspace: Workspace, origin: Tree, name: str, kind: StoredKind) -> results.CopiedTree:
     if _is_taken(workspace, name):
-        raise Conflict(f"{name} names a tree, branch or folder already", "choose another name")
+        raise Conflict(f"{name} is already the name of a tree, branch or folder", "choose another name")
     with transaction(workspace.work_db) as tx:
         row = workspace.store.fork_tree(origin, name, ctx.caller.actor, kind)
         owners.save_tree_owner(tx, ctx.caller, row)

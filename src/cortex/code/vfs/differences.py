@@ -13,15 +13,15 @@ from cortex.errors import NotFound
 
 
 def diff_files(ctx: JobContext, job: jobs.DiffFiles) -> results.FileDifferences:
-    """A version whose content is not kept is named with the reason, in place of its lines."""
+    """Compute diffs. For a version whose content is not stored, show the reason instead of its lines."""
     with open_versions(ctx, job, job.path) as opened:
         path = opened.locate(job.path)
         new = opened.select(path, job.to_version, job.until)
         source, old = _choose_old_side(opened, path, job, new)
         if path and not (old or new or opened.list_history(path)):
-            raise NotFound(f"no version of {path} was seen", "ignored files are left out")
+            raise NotFound(f"no version of {path} was recorded", "ignored files are left out")
         names = old.keys() | new.keys()
-        if source.tree.kind == "commit" and not (job.to_version or job.until):  # discounts git's conversions
+        if source.tree.kind == "commit" and not (job.to_version or job.until):  # ignore git's conversions
             names &= {change.path for change in opened.workspace.changes(opened.tree, source.tree)}
         pairs = [(old.get(name, FileVersion(name, 0)), new.get(name, FileVersion(name, 0))) for name in sorted(names)]
         pairs = [(before, after) for before, after in pairs if before.entry != after.entry]

@@ -38,7 +38,7 @@ def update_file(ctx: JobContext, job: jobs.UpdateFile) -> results.WrittenFile:
 def write_file(
     ctx: JobContext, job: jobs.WriteFile, check_path: Callable[[VersionedTree, str], object] | None = None
 ) -> results.WrittenFile:
-    """The content is written exactly: no line end is added or converted."""
+    """Write the content exactly, without adding or converting line endings."""
     content = job.content.encode()
     if job.encoding == "base64":
         try:
@@ -54,7 +54,7 @@ def write_file(
 
 
 def edit_file(ctx: JobContext, job: jobs.EditFile) -> results.WrittenFile:
-    """All other bytes stay as they are. In a file with CRLF, the given texts get those line ends."""
+    """Replace a text or a range of lines. In a CRLF file, the old and new texts are converted to CRLF."""
     with open_versions(ctx, job, job.path) as opened:
         latest, content = opened.load(opened.require_file(opened.locate(job.path, follow=True)))
         check_expected(opened, latest.path, job.expected_version)
@@ -70,7 +70,7 @@ def edit_file(ctx: JobContext, job: jobs.EditFile) -> results.WrittenFile:
 
 
 def move_files(ctx: JobContext, job: jobs.MoveFiles) -> results.ChangedFiles:
-    """The old paths keep their history."""
+    """Move files. The old paths keep their history."""
     with open_versions(ctx, job, job.path) as opened:
         originals, copies = _plan_copies(opened, opened, job)
         deletions = [FileWrite(each.path, None, expected_version=each.version) for each in originals]
@@ -79,7 +79,7 @@ def move_files(ctx: JobContext, job: jobs.MoveFiles) -> results.ChangedFiles:
 
 
 def copy_files(ctx: JobContext, job: jobs.CopyFiles) -> results.ChangedFiles:
-    """Links are copied as links."""
+    """Copy files. Links are copied as links."""
     with open_versions(ctx, job, job.to) as opened:
         _, copies = _plan_copies(opened.open_other(job.source), opened, job)
         written = apply_writes(opened, job, copies, "copy")
@@ -87,14 +87,14 @@ def copy_files(ctx: JobContext, job: jobs.CopyFiles) -> results.ChangedFiles:
 
 
 def delete_files(ctx: JobContext, job: jobs.DeleteFiles) -> results.ChangedFiles:
-    """Ignored files in a folder stay."""
+    """Delete files. Ignored files in a folder are not deleted."""
     with open_versions(ctx, job, job.path) as opened:
         path = opened.locate(job.path)
-        found = opened.require(path)
+        files = opened.require(path)
         check_expected(opened, path, job.expected_version)
-        if path not in found and not job.recursive:
-            raise Invalid(f"{path or 'the root'} is a folder with {counted(len(found), 'file')}", "add `recursive`")
-        deletions = [FileWrite(each.path, None, expected_version=each.version) for each in found.values()]
+        if path not in files and not job.recursive:
+            raise Invalid(f"{path or 'the root'} is a folder with {counted(len(files), 'file')}", "add `recursive`")
+        deletions = [FileWrite(each.path, None, expected_version=each.version) for each in files.values()]
         written = apply_writes(opened, job, deletions, "delete")
         return results.ChangedFiles(tree=opened.info, files=written)
 
@@ -102,7 +102,7 @@ def delete_files(ctx: JobContext, job: jobs.DeleteFiles) -> results.ChangedFiles
 def apply_writes(
     opened: VersionedTree, job: jobs.WritingJob[Any], files: list[FileWrite], cause: str
 ) -> list[FileVersion]:
-    """Write files as the caller of a job, who may not replace a file that it may not read."""
+    """Write files on behalf of a job's caller. The caller may not replace a file that it may not read."""
     for latest in (opened.find_latest(file.path) for file in files if file.expected_version != 0):
         if latest.blob:
             opened.check_ignored(latest)
@@ -112,11 +112,11 @@ def apply_writes(
 
 
 def collect_writes(files: Iterable[FileWrite]) -> list[FileWrite]:
-    """The writes as a list. Raises TooLarge before their contents fill the memory."""
+    """Collect the writes into a list. Raises TooLarge before their contents can exhaust memory."""
     collected, size = [], 0
     for file in files:
         if (size := size + len(file.content or b"")) > BATCH_BYTES_MAX:
-            raise TooLarge(f"these files have more than {BATCH_BYTES_MAX >> 20} MB", "take one folder at a time")
+            raise TooLarge(f"these files have more than {BATCH_BYTES_MAX >> 20} MB", "process one folder at a time")
         collected.append(file)
     return collected
 
@@ -136,9 +136,9 @@ def _write_one(opened: VersionedTree, job: jobs.WritingJob[Any], file: FileWrite
 def _replace_text(content: bytes, old: bytes, new: bytes, *, everywhere: bool) -> bytes:
     count = content.count(old)
     if not count:
-        raise NotFound("old_text is not in the file", "read the file again; blanks count")
+        raise NotFound("old_text is not in the file", "read the file again; white space must match exactly")
     if count > 1 and not everywhere:
-        raise Conflict(f"old_text occurs {count:,} times", "give more of the text around it, or replace_all")
+        raise Conflict(f"old_text occurs {count:,} times", "include more of the surrounding text, or set replace_all")
     if count * len(new) > BATCH_BYTES_MAX:
         raise TooLarge(f"{count:,} replacements would make the file too large")
     return content.replace(old, new)
@@ -163,7 +163,7 @@ def _plan_copies(
     check_expected(source, path, job.expected_version)
     places = {name: rebase_path(name, path, to) for name in originals}
     if source is target and (is_at_or_below(to, path) or not originals.keys().isdisjoint(places.values())):
-        raise Invalid(f"{path or 'the root'} cannot be put onto itself", "give another path")
+        raise Invalid(f"cannot copy or move {path or 'the root'} onto itself", "specify another path")
     return list(originals.values()), collect_writes(
         FileWrite(places[each.path], content, each.mode, None if job.overwrite else 0, each.permissions)
         for each, content in map(source.load, originals.values())
@@ -171,12 +171,14 @@ def _plan_copies(
 
 
 def _refuse_user_settings(opened: VersionedTree, path: str) -> None:
-    """Every MCP tool set can create files, and a new `~/.zshenv` or `~/.ssh/authorized_keys` would run code."""
+    """Refuse hidden files in the home folder. Any MCP tool set can create files, and a `~/.zshenv` would run code."""
     root, home = opened.tree.root, user_home()
     if root is None or home is None or not (root / path).is_relative_to(home := real_path(home)):
         return
-    # Hosts and sessions keep their worktrees in hidden folders of the home folder.
+    # Clients and sessions keep their worktrees in hidden folders in the home folder, so allow those.
     is_worktree = opened.tree.kind == "worktree" and home in root.parent.parents
     is_session = root.is_relative_to(real_path(opened.ctx.settings.folder))
     if str((root / path).relative_to(home)).startswith(".") and not (is_worktree or is_session):
-        raise Forbidden(f"{path} is among the hidden files of the home folder", "use `cortex vfs write` for those")
+        raise Forbidden(
+            f"cannot create {path}: it is a hidden file in the home folder", "use `cortex vfs write` for those"
+        )

@@ -1,4 +1,4 @@
-"""Erasing kept content from the work file, the index and their logs."""
+"""Erasing stored content from the workspace database, the index and their write-ahead logs."""
 
 from collections import defaultdict
 
@@ -16,7 +16,7 @@ from cortex.errors import Invalid, NotFound
 
 
 def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.ForgottenVersions:
-    """The files are rewritten even if nothing is left to delete, so that running it again finishes a killed run."""
+    """Erase versions. The databases are rewritten even if nothing matches, so that a rerun finishes a killed run."""
     with open_versions(ctx, job, job.path) as opened:
         workspace, db = opened.workspace, opened.store.db
         roots = {tree.root for tree in (opened.tree, *workspace.siblings(opened.tree, ctx.progress)) if tree.root}
@@ -25,24 +25,24 @@ def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.Forgot
         chosen = sorted({path for blob in blobs for path in names.get(blob, ())})
         if not (job.recursive or job.containing or job.dry_run or opened.locate(job.path or "/") in chosen):
             raise Invalid(f"{job.path} is a folder, and erasing cannot be undone", "add `recursive`")
-        remaining = sorted(map(str, workspace.folder.glob("*.bak*")))  # what `cortex restore` replaced, with its log
+        remaining = sorted(map(str, workspace.folder.glob("*.bak*")))  # databases replaced by `cortex restore`
         for root in sorted(roots):
             if row := rows.find_tree(db, opened.store.name_root(root)):
                 remaining += [str(root / path) for path in chosen if opened.store.read_latest(row, path).blob in blobs]
-        kept = blobs.intersection(work_file.list_contents(db))
+        stored = blobs.intersection(work_file.list_contents(db))
         if not job.dry_run:
-            erase_contents(workspace, kept)
-        return results.ForgottenVersions(contents=len(kept), paths=chosen, remaining=remaining, dry_run=job.dry_run)
+            erase_contents(workspace, stored)
+        return results.ForgottenVersions(contents=len(stored), paths=chosen, remaining=remaining, dry_run=job.dry_run)
 
 
 def erase_contents(workspace: Workspace, blobs: set[str]) -> None:
-    """Delete contents and all that was derived from any. The index's segments cannot be cleaned, so it is emptied."""
+    """Delete contents and all data derived from them. Reset the index, since its segments cannot be scrubbed."""
     with transaction(workspace.work_db) as tx:
         work_file.erase_contents(tx, blobs)
     workspace.index.reset()
     workspace.check_index()
     workspace.trim()
-    # The work file overwrites what it deletes, so only the logs still hold old pages.
+    # The workspace database overwrites deleted data, so only the write-ahead logs still contain old pages.
     for db in (workspace.work_db, workspace.index.db):
         db.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
 
@@ -62,9 +62,9 @@ def _choose_blobs(opened: VersionedTree, job: jobs.ForgetVersions, names: dict[s
     if job.version:
         blobs = {opened.require_file(top, job.version).blob or ""}
     elif top:
-        blobs = {blob for blob, found in names.items() if any(is_at_or_below(path, top) for path in found)}
+        blobs = {blob for blob, blob_paths in names.items() if any(is_at_or_below(path, top) for path in blob_paths)}
         if not blobs:
-            raise NotFound(f"no version of {top} was seen", "--containing finds versions by their text")
+            raise NotFound(f"no version of {top} was recorded", "--containing finds versions by their text")
     else:
         blobs = set(work_file.list_contents(db))
     if job.containing:

@@ -1,4 +1,4 @@
-"""The handlers of the jobs about files and their versions."""
+"""Job handlers for files and their versions."""
 
 from cortex.code.vfs import copies, differences, editing, forgetting, reading, restoring, status
 

@@ -1,4 +1,4 @@
-"""The requests about files and their versions."""
+"""Requests for files and their versions."""
 
 from typing import Annotated, ClassVar, TypeVar
 
@@ -15,11 +15,11 @@ _Count = Annotated[int, Meta(ge=0, le=2**53)]
 _Number = Annotated[int, Meta(ge=1, le=2**53)]
 _File = Annotated[_Text, Meta(description="The file; a leading slash is the tree's root.")]
 _Path = Annotated[_Text, Meta(description="A file or folder; a leading slash is the tree's root.")]
-_Version = Annotated[_Number, Meta(description="A version's number in the file's history.")]
-_Expected = Annotated[_Count, Meta(description="Refuse unless the file is at this version; 0 for no file.")]
+_Version = Annotated[_Number, Meta(description="Version number from the file's history.")]
+_Expected = Annotated[_Count, Meta(description="Fail unless the file is at this version (0: does not exist).")]
 _Moment = Annotated[_Text, Meta(description="A time: 10m (ago), 2h, 14:30, yesterday or a date.")]
-_Source = Annotated[_Text, Meta(description="Take it from this removed worktree, snapshot, other tree or revision.")]
-_Limit = Annotated[int, Meta(ge=1, le=10_000, description="The most items to return.")]
+_Source = Annotated[_Text, Meta(description="Read from this removed worktree, snapshot, other tree or revision.")]
+_Limit = Annotated[int, Meta(ge=1, le=10_000, description="Maximum number of items to return.")]
 _FirstLine = Annotated[_Number, Meta(description="First line, from 1.")]
 _LastLine = Annotated[_Number, Meta(description="Last line, included.")]
 _TreeName = Annotated[
@@ -35,7 +35,7 @@ _TreeName = Annotated[
 
 def _refuse_both(job: Struct, one: str, other: str) -> None:
     if getattr(job, one) is not None and getattr(job, other) is not None:
-        raise Invalid(f"{one} and {other} are both given", "give one of them")
+        raise Invalid(f"{one} and {other} cannot be combined", "specify only one of them")
 
 
 class ReadFile(TreeJob[results.FileContent], frozen=True, kw_only=True):
@@ -61,19 +61,19 @@ class ListFiles(TreeJob[results.FolderItems], frozen=True, kw_only=True):
     """List the files of a folder, now or at an earlier time."""
 
     path: _Path = "."
-    recursive: Annotated[bool, Meta(description="List the files of its folders too.")] = False
+    recursive: Annotated[bool, Meta(description="Include files in subfolders.")] = False
     at: _Moment | None = None
     limit: _Limit = 1_000
     offset: Annotated[_Count, Meta(description="Skip this many items.")] = 0
 
 
 class ShowFileHistory(TreeJob[results.FileHistory], frozen=True, kw_only=True):
-    """List the versions of a file or folder with author and time, the newest first."""
+    """List the versions of a file or folder with author and time, newest first."""
 
     path: _Path = "/"
     at: _Moment | None = None
     author: Annotated[_Text, Meta(description="Only this author's versions.")] | None = None
-    all_trees: Annotated[bool, Meta(description="In all trees, removed worktrees included.")] = False
+    all_trees: Annotated[bool, Meta(description="Search all trees, including removed worktrees.")] = False
     limit: _Limit = 50
 
 
@@ -87,8 +87,8 @@ class DiffFiles(TreeJob[results.FileDifferences], frozen=True, kw_only=True):
     version: _Version | None = None
     at: _Moment | None = None
     source: Annotated[_Text, Meta(description="Compare with this snapshot, other tree or revision.")] | None = None
-    to_version: Annotated[_Number, Meta(description="The newer version; the current one unless given.")] | None = None
-    until: Annotated[_Text, Meta(description="The time of the newer side; now unless given.")] | None = None
+    to_version: Annotated[_Number, Meta(description="Version of the newer side (default: current).")] | None = None
+    until: Annotated[_Text, Meta(description="Time of the newer side (default: now).")] | None = None
     limit: _Limit = 200
 
     def check(self) -> None:
@@ -101,20 +101,22 @@ class WritingJob(TreeJob[R], frozen=True, kw_only=True):
 
     writes: ClassVar[bool] = True
 
-    lock_tokens: Annotated[tuple[_Count, ...], Meta(max_length=100, description="Tokens of your locks there.")] = ()
+    lock_tokens: Annotated[
+        tuple[_Count, ...], Meta(max_length=100, description="Tokens of your locks on these files.")
+    ] = ()
 
 
 class CreateFile(WritingJob[results.WrittenFile], frozen=True, kw_only=True):
-    """Create a file that does not exist yet, with its folders."""
+    """Create a new file and any missing parent folders."""
 
     path: _File
-    content: Annotated[str, Meta(description="The whole content.")]
+    content: Annotated[str, Meta(description="The complete content.")]
     encoding: Annotated[results.ContentEncoding, Meta(description="base64 for binary content.")] = "utf-8"
-    executable: Annotated[bool, Meta(description="Whether it may be run; unchanged unless given.")] | None = None
+    executable: Annotated[bool, Meta(description="Set or clear the executable bit (default: unchanged).")] | None = None
 
 
 class WriteFile(CreateFile, frozen=True, kw_only=True):
-    """Create or replace a file; what it held before is kept."""
+    """Create or replace a file, saving its old content as a version."""
 
     expected_version: _Expected | None = None
 
@@ -128,7 +130,7 @@ class EditFile(WritingJob[results.WrittenFile], frozen=True, kw_only=True):
 
     path: _File
     old_text: Annotated[str, Meta(min_length=1, description="The text to replace; it must occur once.")] | None = None
-    new_text: Annotated[str, Meta(description="What takes its place.")]
+    new_text: Annotated[str, Meta(description="The replacement text.")]
     replace_all: Annotated[bool, Meta(description="Replace every occurrence.")] = False
     start_line: _FirstLine | None = None
     end_line: _LastLine | None = None
@@ -138,45 +140,45 @@ class EditFile(WritingJob[results.WrittenFile], frozen=True, kw_only=True):
         _refuse_both(self, "old_text", "start_line")
         _refuse_both(self, "old_text", "end_line")
         if self.old_text is None and self.start_line is None:
-            raise Invalid("nothing to replace is given", "give old_text or start_line")
+            raise Invalid("no text or lines to replace were specified", "pass old_text or start_line")
 
 
 class MoveFiles(WritingJob[results.ChangedFiles], frozen=True, kw_only=True):
     """Move or rename a file or folder."""
 
     path: _Path
-    to: Annotated[_Text, Meta(description="The new path; with a slash at its end, the folder to put it in.")]
-    overwrite: Annotated[bool, Meta(description="Replace files that are there.")] = False
+    to: Annotated[_Text, Meta(description="The new path, or a destination folder ending in a slash.")]
+    overwrite: Annotated[bool, Meta(description="Replace existing files.")] = False
     expected_version: _Expected | None = None
 
 
 class CopyFiles(MoveFiles, frozen=True, kw_only=True):
-    """Copy a file or folder, also from another tree."""
+    """Copy a file or folder, optionally from another tree."""
 
     source: _Source | None = None
 
 
 class DeleteFiles(WritingJob[results.ChangedFiles], frozen=True, kw_only=True):
-    """Delete a file or folder; its versions stay."""
+    """Delete a file or folder, keeping its versions."""
 
     path: _Path
-    recursive: Annotated[bool, Meta(description="Needed to delete a folder.")] = False
+    recursive: Annotated[bool, Meta(description="Required to delete a folder.")] = False
     expected_version: _Expected | None = None
 
 
 class RestoreFiles(WritingJob[results.RestoredFiles], frozen=True, kw_only=True):
-    """Bring back deleted or overwritten files, also uncommitted ones.
+    """Restore deleted or overwritten files, even uncommitted ones.
 
-    Without arguments it lists recent versions and removed worktrees. A path alone undoes a file's last change, or a
-    folder's last wipe. What it overwrites is kept.
+    Without arguments, list recent versions and removed worktrees. With only a path, undo a file's last change or a
+    folder's last wipe. Files that it overwrites are saved as versions.
     """
 
     path: _Path | None = None
     version: _Version | None = None
     at: _Moment | None = None
     source: _Source | None = None
-    to: Annotated[_Text, Meta(description="Put it at this path of the tree instead.")] | None = None
-    folder: Annotated[_Text, Meta(description="Put it into this new folder outside the tree instead.")] | None = None
+    to: Annotated[_Text, Meta(description="Restore to this path in the tree instead.")] | None = None
+    folder: Annotated[_Text, Meta(description="Restore into this new folder outside the tree instead.")] | None = None
     keep_new: Annotated[bool, Meta(description="Do not delete files that were added since.")] = False
     dry_run: Annotated[bool, Meta(description="Only list the path's versions and what would change.")] = False
     expected_version: _Expected | None = None
@@ -187,7 +189,7 @@ class RestoreFiles(WritingJob[results.RestoredFiles], frozen=True, kw_only=True)
 
 
 class SnapshotTree(TreeJob[results.CopiedTree], frozen=True, kw_only=True):
-    """Keep a tree as it is now under a name; a snapshot is never pruned."""
+    """Save a tree's current state as a snapshot, which is never pruned."""
 
     writes: ClassVar[bool] = True
     free_text: ClassVar[tuple[str, ...]] = ("name",)
@@ -196,7 +198,7 @@ class SnapshotTree(TreeJob[results.CopiedTree], frozen=True, kw_only=True):
 
 
 class ForkTree(TreeJob[results.CopiedTree], frozen=True, kw_only=True):
-    """Make a virtual copy of a tree, which can be changed without touching the disk."""
+    """Create a virtual copy of a tree, which can be changed without touching the disk."""
 
     writes: ClassVar[bool] = True
     free_text: ClassVar[tuple[str, ...]] = ("name",)
@@ -224,28 +226,28 @@ class DropTree(WorkspaceJob[results.DroppedTree], frozen=True, kw_only=True):
 
 
 class ForgetVersions(TreeJob[results.ForgottenVersions], frozen=True, kw_only=True):
-    """Erase kept versions for good, in all trees and in the index; files on disk stay."""
+    """Permanently erase stored versions from all trees and the index; files on disk are not changed."""
 
     writes: ClassVar[bool] = True
 
     path: _Path | None = None
     version: _Version | None = None
-    recursive: Annotated[bool, Meta(description="Needed to erase all versions in a folder.")] = False
+    recursive: Annotated[bool, Meta(description="Required to erase all versions in a folder.")] = False
     containing: Annotated[_Text, Meta(description="Only versions that contain this text.")] | None = None
     dry_run: Annotated[bool, Meta(description="Only show what would be erased.")] = False
 
     def check(self) -> None:
         if self.path is None and self.containing is None:
-            raise Invalid("nothing to forget is given", "give a path, or a text with --containing")
+            raise Invalid("nothing to forget was specified", "pass a path, or a text with --containing")
 
 
 class ShowVersionsStatus(WorkspaceJob[results.VersionsStatus], frozen=True, kw_only=True):
-    """Show the watcher, the budget, the files left out, and the stored trees."""
+    """Show the watcher, the size budget, excluded files and stored trees."""
 
 
 class WatchWorkspace(WorkspaceJob[results.VersionsStatus], frozen=True, kw_only=True):
-    """Keep watching all worktrees in the background, also while no agent is connected."""
+    """Keep watching all worktrees in the background, even while no agent is connected."""
 
     writes: ClassVar[bool] = True
 
-    stop: Annotated[bool, Meta(description="Watch only while the workspace is in use again.")] = False
+    stop: Annotated[bool, Meta(description="Go back to watching only while the workspace is in use.")] = False

@@ -1,4 +1,4 @@
-"""Which versions a restore means when it is given neither a number nor a time."""
+"""Selection of the versions to restore when the caller specifies neither a version number nor a time."""
 
 import re
 from collections.abc import Mapping
@@ -15,14 +15,14 @@ from cortex.code.vfs.checkouts import CheckoutHistory
 from cortex.code.vfs.opening import VersionedTree
 from cortex.errors import Unavailable
 
-# Losses this close to a folder's last one count as one act, such as `git reset --hard; git clean -fd`.
+# Losses within this time of a folder's last loss count as one event, such as `git reset --hard; git clean -fd`.
 SAME_ACT_SECONDS = 10
 
 _CONFLICT_START = re.compile(rb"^<{7} (HEAD|ours|Updated upstream)\b", re.MULTILINE)
 
 
 class LostWork(NamedTuple):
-    """The versions to bring back, those whose file has new edits, and the paths that were lost before these."""
+    """The versions to restore, the lost versions whose file has new edits, and the paths that were lost earlier."""
 
     versions: dict[str, FileVersion]
     edited_since: dict[str, FileVersion]
@@ -36,18 +36,18 @@ class _Loss(NamedTuple):
 
 
 def find_previous(history: list[FileVersion]) -> FileVersion | None:
-    """The last other content. An empty one comes last: a program that rewrites a file empties it first."""
+    """Return the latest different content. Prefer a non-empty one, since rewriting a file truncates it first."""
     others = [each for each in history if each.blob and each.entry != history[0].entry]
     return min(others, key=lambda each: each.size == 0 and each.cause == "seen", default=None)
 
 
 def select_last_losses(source: VersionedTree, path: str) -> dict[str, FileVersion]:
-    """What the files at or below a path held before they were last deleted or replaced by committed content."""
+    """Return the versions at or below a path from before they were last deleted or replaced by committed content."""
     return find_losses(source, path).versions
 
 
 def find_losses(source: VersionedTree, path: str) -> LostWork:
-    """The losses at or below a path since work was last seen there, however many commands caused them."""
+    """Find the losses at or below a path since the last recorded work there, even if several commands caused them."""
     committed = _list_committed(source)
     checkouts = CheckoutHistory(source, committed, _list_base(source) if source.tree.head.commit else {})
     losses, worked_at = [], []
@@ -72,7 +72,7 @@ def find_losses(source: VersionedTree, path: str) -> LostWork:
 def _find_loss(
     source: VersionedTree, checkouts: CheckoutHistory, history: list[FileVersion], committed: Mapping[str, FileEntry]
 ) -> _Loss | None:
-    """The newest uncommitted version of a file that was followed by a deletion or by content from git."""
+    """Find the newest uncommitted version of a file that was followed by a deletion or by content from git."""
     latest = history[0]
 
     def is_work(version: FileVersion) -> bool:
@@ -92,19 +92,21 @@ def _find_loss(
                 return _Loss(after.at, version, is_edited_since=True)
     previous = None if latest.blob else find_previous(history)
     if previous and (latest.path in committed or not checkouts.is_committed(previous)):
-        is_meant = checkouts.was_committed_after(latest, previous.at)
-        return None if is_meant and latest.path not in committed else _Loss(latest.at, previous, is_edited_since=False)
+        is_intended = checkouts.was_committed_after(latest, previous.at)
+        return (
+            None if is_intended and latest.path not in committed else _Loss(latest.at, previous, is_edited_since=False)
+        )
     return None
 
 
 def _has_conflict(source: VersionedTree, version: FileVersion) -> bool:
-    """Whether git wrote conflict markers over the work, as `stash pop` and `checkout --merge` do."""
+    """Check whether git wrote conflict markers into a version, as `stash pop` and `checkout --merge` do."""
     content = None if version.omitted else source.tree.read_blob(version.blob or "")
     return bool(content and _CONFLICT_START.search(content))
 
 
 def select_last_deletions(source: VersionedTree, path: str) -> dict[str, FileVersion]:
-    """The last files of a file or folder that no longer exists, even if its deletion was committed."""
+    """Return the last versions of a deleted file or folder, even if the deletion was committed."""
     deleted = _list_latest(source, path)
     since = times.later(max(each.at for each in deleted), seconds=-SAME_ACT_SECONDS) if deleted else ""
     previous = (find_previous(source.list_history(each.path)) for each in deleted if each.at >= since)
@@ -112,7 +114,7 @@ def select_last_deletions(source: VersionedTree, path: str) -> dict[str, FileVer
 
 
 def select_wiped(source: VersionedTree, path: str) -> dict[str, FileVersion]:
-    """The work that a removed worktree lost if its last change was a wipe: hosts clean one so that git removes it."""
+    """Return the work that a removed worktree lost in a final wipe. Clients clean a worktree before removing it."""
     latest, committed, base = _list_latest(source, ""), _list_committed(source), _list_base(source)
     if not latest or any(each.entry not in {None, committed.get(each.path)} for each in latest):
         return {}
@@ -123,7 +125,7 @@ def select_wiped(source: VersionedTree, path: str) -> dict[str, FileVersion]:
 
 
 def select_taken_by_removal(source: VersionedTree, path: str) -> dict[str, FileVersion]:
-    """The files at or below a path that went first when a worktree was removed."""
+    """Return the files at or below a path that were deleted as part of removing the worktree."""
     taken = source.store.select_taken_by_removal(source.row) if source.row else {}
     return {name: version for name, version in taken.items() if is_at_or_below(name, path)}
 
@@ -131,11 +133,11 @@ def select_taken_by_removal(source: VersionedTree, path: str) -> dict[str, FileV
 def select_own_work(
     source: VersionedTree, target: VersionedTree, files: dict[str, FileVersion]
 ) -> dict[str, FileVersion]:
-    """Without the files that a worktree began with, or got by a merge or rebase: the target may have newer ones."""
+    """Drop the files that a worktree began with or got by a merge or rebase, since the target may have newer ones."""
     trees, ours, theirs = source.workspace.trees, source.tree.head.commit, target.tree.head.commit
     base = shared = _list_base(source)
     if trees.git and ours and theirs:
-        with suppress(Unavailable):  # git has collected the worktree's branch
+        with suppress(Unavailable):  # git has garbage-collected the worktree's commits
             shared = trees.open_commit(trees.git.find_merge_base(ours, theirs)).files
     return {name: each for name, each in files.items() if each.entry not in {base.get(name), shared.get(name)}}
 
@@ -151,5 +153,5 @@ def _list_base(source: VersionedTree) -> Mapping[str, FileEntry]:
 def _list_committed(source: VersionedTree) -> Mapping[str, FileEntry]:
     try:
         return source.workspace.trees.open_commit(source.tree.head.commit).files
-    except Unavailable:  # git has collected the commit
+    except Unavailable:  # git has garbage-collected the commit
         return _list_base(source)

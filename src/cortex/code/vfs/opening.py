@@ -1,4 +1,4 @@
-"""From a job to the files and versions of its tree. Nothing here waits for an index."""
+"""Opening the files and versions of a job's tree. Nothing here waits for indexing."""
 
 import os
 from collections.abc import Iterator, Sequence
@@ -30,11 +30,11 @@ from cortex.errors import Forbidden, Forgotten, Invalid, NotFound, TooLarge
 
 # The causes of versions that were read from disk, not written through Cortex.
 _OBSERVED_CAUSES = {"found", "seen", "hook", "shell"}
-_UNKEPT_NOTE = "replaced and deleted content is not kept, because code.versions_mb is 0"
+_VERSIONING_OFF_NOTE = "replaced and deleted content is not saved, because code.versions_mb is 0"
 
 
 class VersionedTree:
-    """A refreshed tree with its history. `folder` is where the caller is in it; `row` is None for a commit."""
+    """A refreshed tree with its history. `folder` is the caller's folder in it; `row` is None for a commit."""
 
     def __init__(self, ctx: JobContext, workspace: Workspace, tree: Tree, folder: str = "") -> None:
         self.ctx, self.workspace, self.store, self.tree, self.folder = ctx, workspace, workspace.store, tree, folder
@@ -45,9 +45,9 @@ class VersionedTree:
 
     @property
     def info(self) -> TreeInfo:
-        """What every answer says about its tree."""
+        """The description of the tree that is included in every response."""
         tree = self.tree
-        is_unkept = tree.root is not None and not self.store.budget.megabytes
+        is_unversioned = tree.root is not None and not self.store.budget.megabytes
         return TreeInfo(
             workspace=self.workspace.record.name,
             name=tree.name,
@@ -57,51 +57,51 @@ class VersionedTree:
             commit=tree.head.commit,
             revision=tree.revision,
             files=len(tree.files),
-            notes=[*tree.list_notes(), *([_UNKEPT_NOTE] if is_unkept else [])],
+            notes=[*tree.list_notes(), *([_VERSIONING_OFF_NOTE] if is_unversioned else [])],
         )
 
     @cached_property
     def removed_worktrees(self) -> list[str]:
-        """The folders that have versions and no longer exist, the newest first."""
+        """The folders that have versions but no longer exist, newest first."""
         present = {worktree.root for worktree in self.workspace.worktrees()} | {MAIN_TREE_NAME}
         return [row.name for row in rows.list_trees(self.store.db, "disk") if row.name not in present]
 
     def open_other(self, name: str | None) -> "VersionedTree":
-        """Another tree of the workspace; this one for None."""
+        """Open another tree of the workspace, or return this one if `name` is None."""
         if name is None:
             return self
         tree = _find_tree(self.ctx, self.workspace, name, self.tree.root)
         return self if tree is self.tree else VersionedTree(self.ctx, self.workspace, tree, self.folder)
 
     def locate(self, path: str, *, follow: bool = False) -> str:
-        """The tree's path for one that a user gave. A link at its end is followed only on request."""
+        """Convert a user's path to a tree path. A link in the last component is followed only with `follow`."""
         root = Path(self.tree.name) if self.is_removed else self.tree.root
         if root and Path(path).is_relative_to(root):
             path = f"/{Path(path).relative_to(root).as_posix()}"
-        given = Path(path)
-        if follow or given.name in {"", ".."}:
+        user_path = Path(path)
+        if follow or user_path.name in {"", ".."}:
             return self.tree.locate(path, self.folder)
-        return paths.join(self.tree.locate(str(given.parent), self.folder), given.name)
+        return paths.join(self.tree.locate(str(user_path.parent), self.folder), user_path.name)
 
     def find_latest(self, path: str) -> FileVersion:
-        """The current version of a path; it has no blob if there is no such file."""
+        """Return the current version of a path. Its blob is None if the file does not exist."""
         if self.row:
             return self.store.read_latest(self.row, path)
         entry = self.tree.files.get(path)
         return FileVersion(path, 1, entry.blob, entry.mode) if entry else FileVersion(path, 0)
 
     def list_history(self, path: str) -> list[FileVersion]:
-        """All versions of one file, the newest first."""
+        """Return all versions of one file, newest first."""
         changes = rows.list_file_versions(self.store.db, self.row.id, path) if self.row else []
         first = self.store.read_base_version(self.row, path) if self.row else self.find_latest(path)
         return [version for version in (*changes, first) if version.version]
 
     def select(self, path: str, version: int | None = None, at: str | None = None) -> dict[str, FileVersion]:
-        """The files at or below a path: now, at a time, or the one with a version's number."""
+        """Return the files at or below a path: the current ones, those at a time, or one numbered version."""
         if version is not None:
             chosen = [each for each in self.list_history(path) if each.version == version]
             if not chosen:
-                hint = "`cortex vfs history` lists those of a file; a folder is chosen by time, with `at`"
+                hint = "`cortex vfs history` lists a file's versions; for a folder, pass a time with `at`"
                 raise NotFound(f"{path or 'the root'} has no version {version}", hint)
         elif at is None and (latest := self.find_latest(path)).blob:
             chosen = [latest]
@@ -110,31 +110,31 @@ class VersionedTree:
         return {each.path: each for each in chosen if each.blob}
 
     def require(self, path: str, version: int | None = None, at: str | None = None) -> dict[str, FileVersion]:
-        """Like `select`, but raises NotFound instead of finding nothing."""
-        if found := self.select(path, version, at):
-            return found
+        """Select files like `select`, but raise NotFound if there are none."""
+        if files := self.select(path, version, at):
+            return files
         when = f" in version {version}" if version else f" at {at}" if at else ""
         hint = "its history has other versions" if self.list_history(path) else "ignored files are left out"
         raise NotFound(f"there is no {path or 'file'} in {self.tree.root or self.tree.name}{when}", hint)
 
     def require_file(self, path: str, version: int | None = None, at: str | None = None) -> FileVersion:
-        """Like `require`, for what must not be a folder."""
-        found = self.require(path, version, at)
-        if path not in found:
-            raise Invalid(f"{path or 'the root'} is a folder", "give a file")
-        return found[path]
+        """Select one file like `require`, but raise Invalid if the path is a folder."""
+        files = self.require(path, version, at)
+        if path not in files:
+            raise Invalid(f"{path or 'the root'} is a folder", "specify a file")
+        return files[path]
 
     def check_reads(self, names: Sequence[str]) -> None:
         """Check that the tree's session may read the paths, and record the reads."""
         guard_read(self.workspace, self.tree, names)
 
     def check_secret(self, path: str, content: bytes = b"") -> None:
-        """Refuse a secrets file to a caller over the network, unless it may read any folder of this machine."""
+        """Raise Forbidden if a remote caller asks for a secrets file, unless it may read any folder on this machine."""
         if not self.ctx.caller.may_read_secrets and is_secret_file(path, content):
-            raise Forbidden(f"{path} is a secrets file", "over the network, only an admin of all projects reads those")
+            raise Forbidden(f"{path} is a secrets file", "over the network, only an admin of all projects may read it")
 
     def is_withheld(self, version: FileVersion) -> bool:
-        """Whether a version of an ignored file is hidden: over the network, only what Cortex wrote there is shown."""
+        """Check whether a version of an ignored file is hidden. Remote callers see only versions that Cortex wrote."""
         if self.ctx.caller.may_read_secrets or version.cause not in _OBSERVED_CAUSES or not version.blob:
             return False
         if isinstance(self.tree, DiskTree):
@@ -143,13 +143,13 @@ class VersionedTree:
         return bool(self.is_removed and git and git.select_ignored([version.path]))
 
     def check_ignored(self, version: FileVersion) -> None:
-        """Refuse a version that `is_withheld`."""
+        """Raise Forbidden if `is_withheld` is true for a version."""
         if self.is_withheld(version):
-            hint = "over the network, only an admin of all projects reads those"
+            hint = "over the network, only an admin of all projects may read it"
             raise Forbidden(f"{version.path} is an ignored file", hint)
 
     def load(self, version: FileVersion) -> tuple[FileVersion, bytes]:
-        """A version, with its permissions if the disk knows them, and its bytes. Raises NotFound and TooLarge."""
+        """Return a version, with its permissions from disk if known, and its content. Raises NotFound and TooLarge."""
         self.check_reads([version.path])
         self.check_ignored(version)
         version, content = self._read_version(version)
@@ -158,24 +158,22 @@ class VersionedTree:
 
     def _read_version(self, version: FileVersion) -> tuple[FileVersion, bytes]:
         if isinstance(self.tree, DiskTree) and self.tree.files.get(version.path) == version.entry:
-            with suppress(OSError):  # the kept content serves
-                found, content = recording.read_disk_file(self.tree, version.path)
-                if found.entry == version.entry and content is not None:
-                    return replace(version, permissions=found.permissions), content
+            with suppress(OSError):  # fall back to the stored content
+                on_disk, content = recording.read_disk_file(self.tree, version.path)
+                if on_disk.entry == version.entry and content is not None:
+                    return replace(version, permissions=on_disk.permissions), content
         content = self.tree.read_blob(version.blob or "")
         if content is None:
             error = {"too_large": TooLarge, "forgotten": Forgotten}.get(version.omitted or "", NotFound)
-            raise error(f"version {version.version} of {version.path} is not kept: {OMISSION_TEXTS[version.omitted]}")
+            raise error(f"version {version.version} of {version.path} is not stored: {OMISSION_TEXTS[version.omitted]}")
         return version, content
 
     def _list_state(self, path: str, at: str | None) -> list[FileVersion]:
         row, tree = self.row, self.tree
         if at and row is None:
-            raise Invalid("a commit has no earlier times", "name a worktree or a virtual tree")
+            raise Invalid("cannot read a commit at an earlier time", "name a worktree or a virtual tree")
         if at and row and at < row.complete_since:
-            raise NotFound(
-                f"the history of {tree.name} begins at {row.complete_since}", "give that time or a later one"
-            )
+            raise NotFound(f"the history of {tree.name} begins at {row.complete_since}", "use that time or a later one")
         state = {
             name: FileVersion(name, 1, entry.blob, entry.mode)
             for name, entry in (self.store.read_listing(row.base) if row else tree.files).items()
@@ -188,13 +186,13 @@ class VersionedTree:
 
 
 def rebase_path(path: str, old_top: str, new_top: str) -> str:
-    """Where a path at or below `old_top` is once that is called `new_top`."""
+    """Return the new location of a path at or below `old_top` after that is renamed to `new_top`."""
     return paths.join(new_top, path.removeprefix(old_top).lstrip("/")).rstrip("/")
 
 
 @contextmanager
 def open_versions(ctx: JobContext, job: TreeJob[Any], path: str | None = None) -> Iterator[VersionedTree]:
-    """The job's tree. If it names none, an absolute `path` inside a worktree, even a removed one, chooses that."""
+    """Open the job's tree. If it names none, an absolute `path` selects the worktree, even a removed one."""
     try:
         target = access.find_target(ctx, job)
     except (Invalid, NotFound):
@@ -212,19 +210,19 @@ def open_versions(ctx: JobContext, job: TreeJob[Any], path: str | None = None) -
 
 
 def _find_recorded_target(ctx: JobContext, places: list[str | None]) -> access.JobTarget | None:
-    """For a caller in no workspace, as after its worktree was removed: the recorded tree that held one of `places`."""
+    """Find the recorded tree that contained one of `places`, for a caller whose worktree has been removed."""
     targets = {}
     for record in registry.list_workspaces(ctx.settings.folder).workspaces:
         if ctx.caller.reaches(record.project):
             with closing(work_file.open_work_file(ctx.settings.folder / record.id / work_file.WORK_FILE_NAME)) as db:
                 roots = [Path(record.root, row.name) for row in rows.list_trees(db, "disk")]
             targets.update({root: access.JobTarget(record, str(root)) for root in roots})
-    given = [Path(os.path.normpath(place)) for place in places if place]
-    return next((targets[root] for place in given for root in (place, *place.parents) if root in targets), None)
+    normalized = [Path(os.path.normpath(place)) for place in places if place]
+    return next((targets[root] for place in normalized for root in (place, *place.parents) if root in targets), None)
 
 
 def _find_tree(ctx: JobContext, workspace: Workspace, name: str | None, start: Path | None) -> Tree:
-    """A removed worktree comes before the branch of the same name, which lacks its uncommitted work."""
+    """Find a tree by name. Prefer a removed worktree to the branch of that name, which lacks its uncommitted work."""
     if name is None or ((row := rows.find_tree(workspace.work_db, name)) and row.kind != "disk"):
         return workspace.tree(name, start)
     here = Path(ctx.caller.folder or workspace.record.root)

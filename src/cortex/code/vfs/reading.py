@@ -29,7 +29,7 @@ _CHUNK_BYTES = 1 << 20
 
 
 def read_file(ctx: JobContext, job: jobs.ReadFile) -> results.FileContent:
-    """A file that is too large to keep is read from disk, range by range."""
+    """Read a file or a range of it. A file that is too large to store is read directly from disk."""
     with open_versions(ctx, job, job.path) as opened:
         path = opened.locate(job.path, follow=not (job.version or job.at))
         version = opened.require_file(path, job.version, job.at)
@@ -38,7 +38,10 @@ def read_file(ctx: JobContext, job: jobs.ReadFile) -> results.FileContent:
             start = min(size, job.offset or _find_line(file, job.start_line or 1))
             end = _find_line(file, job.end_line + 1) if job.end_line else min(size, start + (job.length or size))
             if end - start > blobs.CONTENT_BYTES_MAX:
-                raise TooLarge(f"{path} has {size:,} bytes", "read up to 16 MB at a time, with offset and length")
+                raise TooLarge(
+                    f"{path} is too large to read at once ({size:,} bytes)",
+                    "read up to 16 MB at a time, with offset and length",
+                )
             file.seek(start)
             content = file.read(max(0, end - start))
         text = decode_text(content)
@@ -56,13 +59,13 @@ def read_file(ctx: JobContext, job: jobs.ReadFile) -> results.FileContent:
 
 
 def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderItems:
-    """Folders first, then files, each by name."""
+    """List folders first, then files, each sorted by name."""
     with open_versions(ctx, job, job.path) as opened:
         top = opened.locate(job.path, follow=True)
-        found = opened.require(top, at=job.at) if top else opened.select(top, at=job.at)
+        files = opened.require(top, at=job.at) if top else opened.select(top, at=job.at)
         folders: Counter[str] = Counter()
         names = []
-        for path in found:
+        for path in files:
             first, slash, _ = rebase_path(path, top, "").partition("/")
             if slash and not job.recursive:
                 folders[paths.join(top, first)] += 1
@@ -71,26 +74,26 @@ def list_files(ctx: JobContext, job: jobs.ListFiles) -> results.FolderItems:
         items = [
             results.FolderItem(path, "folder", files=folders[path])
             if path in folders
-            else _describe(opened, found[path])
+            else _describe(opened, files[path])
             for path in [*folders, *names][job.offset : job.offset + job.limit]
         ]
         return results.FolderItems(tree=opened.info, items=items, total=len(folders) + len(names))
 
 
 def show_history(ctx: JobContext, job: jobs.ShowFileHistory) -> results.FileHistory:
-    """Raises NotFound for a path that no tree ever had."""
+    """Return the history of a path. Raises NotFound if no tree ever had it."""
     with open_versions(ctx, job, job.path) as opened:
         for _ in opened.workspace.siblings(opened.tree, ctx.progress) if job.all_trees else ():
             ctx.check_cancelled()
         path = opened.locate(job.path)
         history = collect_history(opened, path, job)
         if path and not (history.versions or job.at or job.author or opened.select(path)):
-            raise NotFound(f"no version of {path} was seen", "ignored files are left out")
+            raise NotFound(f"no version of {path} was recorded", "ignored files are left out")
         return history
 
 
 def collect_history(opened: VersionedTree, path: str, job: jobs.ShowFileHistory) -> results.FileHistory:
-    """The versions at or below a path. One that this tree never had is looked for in the other worktrees."""
+    """Collect the versions at or below a path. If this tree never had the path, search the other worktrees."""
     versions = _list_versions(opened, opened.row, path, job) if opened.row else []
     if job.all_trees or (path and not versions and not opened.select(path)):
         for row in rows.list_trees(opened.store.db, None if job.all_trees else "disk"):
@@ -109,15 +112,17 @@ def _list_versions(
     opened: VersionedTree, row: StoredTree, path: str, job: jobs.ShowFileHistory
 ) -> list[results.TreeFileVersion]:
     db, at = opened.store.db, job.at and parse_moment(job.at)
-    found = rows.list_versions(db, row.id, path, job.limit + 1, at=at, author=job.author)
+    versions = rows.list_versions(db, row.id, path, job.limit + 1, at=at, author=job.author)
     if row is opened.row and not job.author and (base := opened.store.read_base_version(row, path)).blob:
-        found.append(base)
-    # Content that was dropped is back if the same bytes were written again.
-    found = [replace(each, omitted=None) if work_file.has_content(db, each.blob or "") else each for each in found]
+        versions.append(base)
+    # Dropped content is available again if the same bytes were written later.
+    versions = [
+        replace(each, omitted=None) if work_file.has_content(db, each.blob or "") else each for each in versions
+    ]
     if not opened.ctx.caller.may_read_secrets:
-        found = [replace(each, blob=mask_hash(each.blob)) if _is_hidden(opened, each) else each for each in found]
+        versions = [replace(each, blob=mask_hash(each.blob)) if _is_hidden(opened, each) else each for each in versions]
     name = opened.workspace.record.root if row.name == MAIN_TREE_NAME else row.name
-    return [results.TreeFileVersion(**asdict(each), tree=name) for each in found]
+    return [results.TreeFileVersion(**asdict(each), tree=name) for each in versions]
 
 
 def _is_hidden(opened: VersionedTree, version: FileVersion) -> bool:
@@ -132,11 +137,11 @@ def _open_content(opened: VersionedTree, version: FileVersion) -> BinaryIO:
     try:
         return blobs.open_regular(f"{opened.tree.root}/{version.path}")
     except OSError as error:
-        raise Unavailable(f"{version.path} cannot be read ({error.strerror})", "try again") from None
+        raise Unavailable(f"cannot read {version.path}: {error.strerror}", "try again") from None
 
 
 def _find_line(file: BinaryIO, number: int) -> int:
-    """The offset at which a line begins; the file's size if it has fewer lines."""
+    """Return the offset at which a line begins, or the file's size if it has fewer lines."""
     file.seek(0)
     while number > 1 and (chunk := file.readline(_CHUNK_BYTES)):
         number -= chunk.endswith(b"\n")

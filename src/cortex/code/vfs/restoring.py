@@ -1,4 +1,4 @@
-"""Bringing back a file, a folder or a moment."""
+"""Restoring a file or folder to an earlier version or time."""
 
 import os
 from collections.abc import Iterator
@@ -23,7 +23,7 @@ _FILE_TIME_SLACK_SECONDS = 1
 
 
 def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFiles:
-    """All files change in one step. In a folder, those that cannot be restored are named and left alone."""
+    """Restore files atomically. In a folder, files that cannot be restored are skipped and reported."""
     with open_versions(ctx, job, job.path) as opened:
         is_listing = not (job.path or job.at or job.source or job.version or job.to or job.folder)
         source, target = opened.open_other(job.source), opened if is_listing else _choose_target(opened, job)
@@ -76,7 +76,7 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
 def _describe_gap(
     source: VersionedTree, job: jobs.RestoreFiles, wanted: dict[str, FileVersion]
 ) -> tuple[list[str], bool]:
-    """A note if newer work may have gone unseen, and whether that puts the result in doubt."""
+    """Return a note if newer work may have gone unrecorded, and whether that makes the result doubtful."""
     if source.tree.root is None:
         return [], False
     since, until, hook_at, missed_at = coverage.read_gap(source.workspace.folder)
@@ -93,13 +93,13 @@ def _describe_gap(
         return [], False
     began = since or (source.row.created_at if source.row and not until else None)
     period = f"since {began}" + (f", until {until}" if until else "") if began else f"before {until}"
-    note = f"Nothing was watching {period}. Edits that were made and lost in that time are kept only if a hook or"
-    note += " a command of Cortex saw them." + (f" A hook last kept the files at {hook_at}." if hook_at else "")
+    note = f"No watcher was running {period}. Edits made and lost in that time were saved only if a hook or"
+    note += " a Cortex command saw them." + (f" A hook last saved the files at {hook_at}." if hook_at else "")
     return [note], bool(since and not hook_at and seen_at <= since)
 
 
 def _choose_target(opened: VersionedTree, job: jobs.RestoreFiles) -> VersionedTree:
-    """Nothing is written to a removed worktree, and nothing is overwritten in a tree that was not named."""
+    """Choose the tree to write to. Never write to a removed worktree, or overwrite files in a tree not asked for."""
     if not opened.is_removed or job.folder or job.dry_run:
         return opened
     if job.to or job.source:
@@ -107,24 +107,24 @@ def _choose_target(opened: VersionedTree, job: jobs.RestoreFiles) -> VersionedTr
             return own
     raise Invalid(
         f"the worktree {opened.tree.name} was removed",
-        "give it as `source` to restore into your tree, or give `to` for a new path there",
+        "pass it as `source` to restore into your tree, or pass `to` for a new path there",
     )
 
 
 def _locate_destination(target: VersionedTree, to: str) -> str:
-    """`/tmp/rescued` hardly means a folder `tmp` in the tree."""
-    given, root = Path(to), target.tree.root
-    if root and given.is_absolute() and not given.is_relative_to(root) and len(given.parts) > 1:
-        top = given.parts[1]
-        if os.path.lexists(given.anchor + top) and not os.path.lexists(root / top):
-            raise Invalid(f"{to} is outside the tree", "give a path inside it, or use `cortex vfs restore --folder`")
+    """Locate `to` in the tree. Refuse a path such as `/tmp/rescued`, which probably means a folder outside it."""
+    destination, root = Path(to), target.tree.root
+    if root and destination.is_absolute() and not destination.is_relative_to(root) and len(destination.parts) > 1:
+        top = destination.parts[1]
+        if os.path.lexists(destination.anchor + top) and not os.path.lexists(root / top):
+            raise Invalid(f"{to} is outside the tree", "use a path inside the tree, or `cortex vfs restore --folder`")
     return target.locate(to)
 
 
 def _choose_versions(
     source: VersionedTree, target: VersionedTree, path: str, job: jobs.RestoreFiles
 ) -> dict[str, FileVersion]:
-    """The version that each path is to get; one without a blob deletes it."""
+    """Choose the version to restore for each path. A version without a blob deletes the file."""
     if job.version:
         return source.require(path, job.version)
     files = source.select(path, at=job.at)
@@ -139,7 +139,7 @@ def _choose_versions(
     if source is not target and source.row and source.row.kind == "disk":
         return lost_work.select_own_work(source, target, files)
     added = set() if job.keep_new else target.select(path).keys() - files.keys()
-    if source is not target:  # an ignored file that was written through Cortex has versions, but is in no snapshot
+    if source is not target:  # an ignored file written through Cortex has versions, but is not in any snapshot
         added &= target.tree.files.keys()
     return files | {name: FileVersion(name, 0) for name in added}
 
@@ -147,7 +147,7 @@ def _choose_versions(
 def _choose_undo(
     source: VersionedTree, path: str, job: jobs.RestoreFiles, lost: dict[str, FileVersion]
 ) -> dict[str, FileVersion]:
-    """The content before a file's last change, or before a folder's last losses."""
+    """Choose the versions from before a file's last change, or before a folder's last losses."""
     present = source.select(path)
     if path in present:
         previous = lost.get(path) or lost_work.find_previous(source.list_history(path))
@@ -155,9 +155,9 @@ def _choose_undo(
     chosen = lost if lost or present else lost_work.select_last_deletions(source, path)
     if path and not (chosen or present or job.dry_run):
         elsewhere = reading.collect_history(source, path, jobs.ShowFileHistory(limit=1)).versions
-        hint = f"give {elsewhere[0].tree} as `source`" if elsewhere else "ignored files are left out"
+        hint = f"pass {elsewhere[0].tree} as `source`" if elsewhere else "ignored files are left out"
         notes, _ = _describe_gap(source, job, {})
-        raise NotFound(f"no version of {path} was seen in {source.tree.name}", ". ".join([hint, *notes]))
+        raise NotFound(f"no version of {path} was recorded in {source.tree.name}", ". ".join([hint, *notes]))
     return chosen
 
 
@@ -176,7 +176,9 @@ def _plan_writes(
             latest.omitted == "budget" and not source.store.budget.megabytes
         ):
             reason = OMISSION_TEXTS[latest.omitted]
-            errors[path] = Conflict(f"what {path} holds now could not be kept: {reason}", "give another path as `to`")
+            errors[path] = Conflict(
+                f"the current content of {path} cannot be saved: {reason}", "pass another path as `to`"
+            )
             continue
         try:
             loaded, content = source.load(version) if version.blob else (version, None)
@@ -188,10 +190,10 @@ def _plan_writes(
 
 def _check_folder(ctx: JobContext, name: str) -> Path:
     if not (ctx.caller.may_register and ctx.caller.folder):
-        raise Forbidden("only a caller on this machine may write outside a tree", "give `to`")
+        raise Forbidden("only a caller on this machine may write outside a tree", "pass `to` instead")
     folder = access.expand_folder(name, Path(ctx.caller.folder))
     if ".git" in folder.parts:
         raise Invalid(f"{folder} belongs to git", "Cortex never writes into .git")
     if os.path.lexists(folder) and next(os.walk(folder), None) != (str(folder), [], []):
-        raise Conflict(f"{folder} is not an empty folder", "give a new one")
+        raise Conflict(f"{folder} is not an empty folder", "specify a new folder")
     return folder

@@ -1,4 +1,4 @@
-"""The answers about files and their versions. Clients import this module, so it imports nothing heavy."""
+"""Results for files and their versions. Clients import this module, so it imports nothing heavy."""
 
 from typing import Literal, TypeAlias
 
@@ -31,14 +31,14 @@ class FileContent(Struct, frozen=True, kw_only=True):
 
 
 class WrittenFile(FileVersion, frozen=True, kw_only=True):
-    """The version that a write made."""
+    """The version that a write created."""
 
     tree: TreeInfo
     language: str | None
 
 
 class ChangedFiles(Struct, frozen=True, kw_only=True):
-    """The versions that a move, copy or deletion made."""
+    """The versions that a move, copy or deletion created."""
 
     tree: TreeInfo
     files: list[FileVersion]
@@ -64,7 +64,7 @@ class FolderItems(Struct, frozen=True, kw_only=True):
 
 
 class FileHistory(Struct, frozen=True, kw_only=True):
-    """Versions, the newest first, and the folders of the worktrees that were removed last."""
+    """Versions, newest first, and the folders of the most recently removed worktrees."""
 
     tree: TreeInfo
     versions: list[TreeFileVersion]
@@ -73,7 +73,7 @@ class FileHistory(Struct, frozen=True, kw_only=True):
 
 
 class FileDifference(Struct, frozen=True):
-    """How one file changed, as a unified diff."""
+    """The change to one file, as a unified diff."""
 
     path: str
     change: Literal["added", "changed", "deleted"]
@@ -91,7 +91,7 @@ class FileDifferences(Struct, frozen=True, kw_only=True):
 
 
 class RestoredFile(Struct, frozen=True):
-    """A file that was given the content of `from_version`, or deleted. Restoring `replaced_version` undoes that."""
+    """A file that was restored to `from_version`, or deleted. Restoring `replaced_version` undoes that."""
 
     path: str
     deleted: bool
@@ -100,9 +100,9 @@ class RestoredFile(Struct, frozen=True):
 
 
 class RestoredFiles(Struct, frozen=True, kw_only=True):
-    """`skipped` gives the reason for each file that stays as it is. A dry run also has the history to choose from.
+    """The result of a restore. `skipped` maps unrestored files to reasons. A dry run includes the `history`.
 
-    `ok` is false if a file was skipped, no lost work was found, or newer work may have been lost unseen.
+    `ok` is false if a file was skipped, no lost work was found, or newer work may have been lost unrecorded.
     """
 
     tree: TreeInfo
@@ -116,7 +116,7 @@ class RestoredFiles(Struct, frozen=True, kw_only=True):
 
 
 class CopiedTree(Struct, frozen=True, kw_only=True):
-    """A new snapshot, fork or source. `left_out` are secrets files and files over 16 MB."""
+    """A new snapshot, fork or source. `left_out` lists the skipped secrets files and files over 16 MB."""
 
     name: str
     tree: TreeInfo
@@ -130,7 +130,7 @@ class DroppedTree(Struct, frozen=True):
 
 
 class ForgottenVersions(Struct, frozen=True, kw_only=True):
-    """How many contents were erased, of which paths. `remaining` names files on disk that may still hold them."""
+    """The number of erased contents and their paths. `remaining` lists files on disk that may still contain them."""
 
     contents: int
     paths: list[str]
@@ -139,7 +139,7 @@ class ForgottenVersions(Struct, frozen=True, kw_only=True):
 
 
 class VersionsStatus(Struct, frozen=True, kw_only=True):
-    """What a workspace keeps. `delay_seconds` is None while nothing watches; lists have at most 200 items."""
+    """Version statistics of a workspace. `delay_seconds` is None without a watcher; lists have at most 200 items."""
 
     workspace: str
     versions: int

@@ -1,4 +1,4 @@
-"""What a workspace keeps, and whether it is watched."""
+"""The status of a workspace's stored versions and its watcher."""
 
 from cortex.code.context import JobContext
 from cortex.code.versions import budget, rows
@@ -15,18 +15,18 @@ LISTED_MAX = 200
 
 
 def watch_workspace(ctx: JobContext, job: jobs.WatchWorkspace) -> results.VersionsStatus:
-    """Returns once the worktrees are watched."""
+    """Turn permanent watching on or off, and wait until the watcher has polled the worktrees."""
     if not ctx.in_worker:
         raise Unavailable("only the worker process watches files", "set code.worker to on, outside a sandbox")
     if not (ctx.settings.versions_mb or job.stop):
-        raise Invalid("no versions are kept while code.versions_mb is 0", "raise it")
+        raise Invalid("cannot watch: versions are turned off because code.versions_mb is 0", "set it to a higher value")
     with access.open_workspace(ctx, job) as workspace:
         WATCHERS.watch(workspace.folder, ctx.settings.versions_mb, always=not job.stop)
     return show_status(ctx, jobs.ShowVersionsStatus(workspace=job.workspace))
 
 
 def show_status(ctx: JobContext, job: jobs.ShowVersionsStatus) -> results.VersionsStatus:
-    """A budget that was lowered takes effect here at the latest."""
+    """Return the status, after pruning in case the budget was lowered."""
     with open_versions(ctx, jobs.ListFiles(workspace=job.workspace)) as opened:
         db, megabytes = opened.store.db, ctx.settings.versions_mb
         opened.store.budget.enforce()

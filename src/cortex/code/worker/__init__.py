@@ -1,1 +1,1 @@
-"""Running jobs: in the process that all of a user's agents share, or in the calling one."""
+"""Running jobs, either in the worker process that all of a user's agents share or in the calling process."""

@@ -1,4 +1,4 @@
-"""A process's way to run jobs: in the shared worker, or by itself where there can be none."""
+"""The client that runs jobs in the shared worker, or in this process if no worker is available."""
 
 import threading
 import time
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 R = TypeVar("R", bound=Struct)
 
 READ_ATTEMPTS_MAX = 3
-# For how long jobs run in this process after no worker could be had.
+# After a worker fails to start, jobs run in this process for this long.
 FALLBACK_SECONDS = 60
 
 
 class CodeClient:
-    """Runs jobs for any number of threads. Without `may_start`, a job fails where it would start a worker."""
+    """A thread-safe job client. If `may_start` is false, a job fails instead of starting a worker."""
 
     def __init__(self, settings: Settings, *, may_start: bool = True) -> None:
         fields = {name: getattr(settings, f"code_{name}") for name in CodeSettings.__struct_fields__}
@@ -50,9 +50,9 @@ class CodeClient:
         return self._launcher is not None and time.monotonic() >= self._fallback_until
 
     def keep_worker_alive(self) -> None:
-        """Until `close`, the worker does not end for idleness, and is restarted if it is killed."""
+        """Keep the worker from exiting when idle, and restart it if it is killed, until `close` is called."""
         if self._launcher is not None:
-            with suppress(OSError, Unavailable):  # where the folder cannot be written there is no worker to keep
+            with suppress(OSError, Unavailable):  # no worker can run if the folder is not writable
                 self._resources.enter_context(keeper.keep_worker(self._files))
 
     def run(
@@ -64,7 +64,7 @@ class CodeClient:
         *,
         detached: bool = False,
     ) -> R:
-        """The result of a job, or its error. The worker finishes a `detached` job even if this process ends."""
+        """Run a job and return its result. The worker finishes a `detached` job even if this process exits."""
 
         def check_cancelled() -> None:
             if is_cancelled():
@@ -82,10 +82,10 @@ class CodeClient:
             if result is not None:
                 return cast("R", messages.decode(result, find_result_type(type(job))))
         hint = "the change may have been made: check before repeating it" if job.writes else f"see {self._files.log}"
-        raise Unavailable("the code worker ended before it answered", hint)
+        raise Unavailable("the code worker exited before it responded", hint)
 
     def close(self) -> None:
-        """Give up the lease, and close what jobs opened in this process."""
+        """Release the lease on the worker, and close the resources that jobs opened in this process."""
         self._resources.close()
 
     def _connect(self, check: WaitCheck) -> "Channel | None":
@@ -93,13 +93,13 @@ class CodeClient:
             return None
         try:
             return self._launcher.connect(check)
-        except OSError:  # as in a sandbox; `cortex code status` says where jobs run
+        except OSError:  # for example in a sandbox; `cortex code status` shows where jobs run
             self._fallback_until = time.monotonic() + FALLBACK_SECONDS
             return None
 
     def _open_runner(self) -> "JobRunner":
-        invocation.require_own_process()  # an index would outgrow the resident process
-        from cortex.code.worker.runner import JobRunner  # the index and the resolver: a worker's clients load neither
+        invocation.require_own_process()  # an index is too large for the resident process
+        from cortex.code.worker.runner import JobRunner  # imported late: it loads the index and the resolver
 
         with self._lock:
             if self._runner is None:
@@ -109,7 +109,7 @@ class CodeClient:
 
 
 def _exchange(connection: "Channel", order: bytes, progress: Progress, check: WaitCheck) -> Raw | None:
-    """Send an order and wait for its result; None where the worker died."""
+    """Send a request and wait for its result. Return None if the worker died."""
     try:
         connection.send_bytes(order)
     except OSError:

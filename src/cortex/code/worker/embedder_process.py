@@ -1,4 +1,4 @@
-"""The process that embeds a tree after a command has ended. It ends when it is done, or with the worker."""
+"""The process that embeds a tree after a command has exited. It exits when it is done or the worker stops."""
 
 import os
 import pickle  # nosec B403

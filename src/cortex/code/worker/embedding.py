@@ -1,4 +1,4 @@
-"""Embedding a tree's units, in the process that has the embedder: the worker hands out texts and stores vectors."""
+"""Embedding a tree's symbols in the process that has the embedder. The worker supplies texts and stores vectors."""
 
 import pickle  # nosec B403
 from collections.abc import Callable, Sequence
@@ -20,7 +20,7 @@ from cortex.settings import Settings
 if TYPE_CHECKING:
     from cortex.retrieval.embed.embedder import Vectors
 
-# What a search embeds before it answers: about half a second with the local model.
+# The number of texts that a search embeds before it responds. This takes about half a second with the local model.
 URGENT_TEXTS = 128
 BATCH_TEXTS = 128
 
@@ -30,7 +30,7 @@ _LOCK_NAME = "embedding.lock"
 
 @dataclass(frozen=True)
 class TreeEmbedder:
-    """`job` names the tree and the embedder, `exchange` sends it to the worker."""
+    """An embedder for one tree. `job` names the tree and the model, and `exchange` sends it to the worker."""
 
     job: ExchangeVectors
     exchange: Callable[[ExchangeVectors], TextBatch]
@@ -38,7 +38,7 @@ class TreeEmbedder:
     texts_per_call: int = limits.EMBED_BATCH
 
     def embed_urgent(self, search: SearchCode) -> TextBatch:
-        """Embed the units that a search needs most, which are all that are missing if they are few."""
+        """Embed the symbols that a search needs most. If only a few are missing, embed them all."""
         batch = self.exchange(replace(self.job, search=search, limit=URGENT_TEXTS))
         if batch.texts:
             batch = self.exchange(replace(self.job, search=search, vectors=self._embed_batch(batch)))
@@ -48,12 +48,12 @@ class TreeEmbedder:
         """Embed until nothing is missing. Each batch is stored, so an interrupted run resumes."""
         batch = self.exchange(replace(self.job, limit=BATCH_TEXTS))
         while batch.texts:
-            progress(batch.vectors.embedded, batch.vectors.total, "units embedded")
+            progress(batch.vectors.embedded, batch.vectors.total, "symbols embedded")
             batch = self.exchange(replace(self.job, limit=BATCH_TEXTS, vectors=self._embed_batch(batch)))
         return batch
 
     def embed_unless_busy(self, files: WorkerFiles) -> None:
-        """As `embed_all`, for background work, which only one process at a time does."""
+        """Run `embed_all` as background work, unless another process is already embedding."""
         with files.open_file(files.folder / _LOCK_NAME) as handle, try_lock(handle) as is_ours:
             if is_ours:
                 self.embed_all()
@@ -65,32 +65,32 @@ class TreeEmbedder:
 
 
 def start_embedder_process(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> bool:
-    """Let a process of its own embed the job's tree. Returns False where there is no worker to serve it."""
+    """Start a separate process that embeds the job's tree. Return False if no worker is running."""
     files = WorkerFiles(settings.code_folder)
     if settings.code_worker == "off" or not is_worker_running(files):
         return False
     command = build_python_command("-m", "cortex.code.worker.embedder_process")
     pipe = spawn_detached(files, command, piped=True).stdin
     assert pipe is not None
-    with pipe:  # not arguments, which other users can read: the settings may hold the key of an embedder
+    with pipe:  # other users can read arguments, and the settings may contain an embedder's API key
         pickle.dump((settings, caller, job), pipe)
     return True
 
 
 def is_worker_running(files: WorkerFiles) -> bool:
-    """Whether a worker takes connections. Starts none."""
+    """Check whether a worker accepts connections, without starting one."""
     if (connection := channel.connect(files.address)) is not None:
         connection.close()
     return connection is not None
 
 
 def is_background_busy(files: WorkerFiles) -> bool:
-    """Whether some process embeds in the background."""
+    """Check whether any process is embedding in the background."""
     with files.open_file(files.folder / _LOCK_NAME) as handle, try_lock(handle) as is_ours:
         return not is_ours
 
 
 def quantize_vector(vector: "Vectors") -> bytes:
-    """One signed byte for each dimension. Only the direction is kept."""
+    """Encode a vector as one signed byte for each dimension. Only its direction is preserved."""
     quantized: bytes = (vector * (_INT8_MAX / abs(vector).max())).round().astype("int8").tobytes()
     return quantized

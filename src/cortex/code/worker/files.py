@@ -1,4 +1,4 @@
-"""The files in `code/.worker/` by which workers are found, started once, and kept alive."""
+"""The files in `code/.worker/` that are used to find a worker, start it only once, and keep it alive."""
 
 import os
 import sys
@@ -23,7 +23,7 @@ class WorkerFiles(DaemonFiles):
 
     @contextmanager
     def hold_lease(self) -> Iterator[None]:
-        """Keep workers from ending for idleness, also those started later. It ends with this process at the latest."""
+        """Keep current and future workers from exiting when idle. The lease ends if this process exits."""
         path = self.folder / f"{os.urandom(8).hex()}.lease"
         try:
             with self.open_file(path) as handle, file_lock.locked(handle, path):
@@ -33,7 +33,7 @@ class WorkerFiles(DaemonFiles):
                 path.unlink()
 
     def is_leased(self) -> bool:
-        """Whether a process holds a lease. Deletes those of processes that were killed."""
+        """Check whether a process holds a lease, and delete the leases of killed processes."""
         for path in self.folder.glob("*.lease"):
             with suppress(OSError):  # its holder has just deleted it
                 with path.open("r+b") as file, file_lock.try_lock(file.fileno()) as abandoned:
@@ -44,12 +44,12 @@ class WorkerFiles(DaemonFiles):
 
 
 def identify_build() -> int:
-    """A checksum that changes when the installed code memory does, also under the same version number."""
+    """Return a checksum that changes whenever the installed source does, even if the version number is the same."""
     stamps = [__version__, sys.version]
     for package in ("code", "base/system"):
         for folder, below, names in os.walk(Path(channel.PACKAGE, package)):
             below[:] = [name for name in below if name != "__pycache__"]
             sources = (name for name in names if name.endswith(".py"))
-            # Every code command asks, and a Path for each file would triple the time.
+            # Every code command runs this, and a Path for each file would triple the time.
             stamps += [f"{name} {os.stat(f'{folder}/{name}').st_mtime_ns}" for name in sources]  # noqa: PTH116
     return zlib.crc32(" ".join(sorted(stamps)).encode())

@@ -1,4 +1,4 @@
-"""Every handler: a function of `ctx` and `job`, whose annotation says which job it runs."""
+"""The list of all job handlers. Each takes `ctx` and `job`, and the annotation of `job` selects its job type."""
 
 from collections.abc import Callable
 from typing import Any

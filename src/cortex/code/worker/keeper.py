@@ -1,4 +1,4 @@
-"""Keeping the worker running for a long-lived client: without it, nothing watches the files."""
+"""Keeping the worker running for a long-lived client, because files are watched only while the worker runs."""
 
 import threading
 from collections.abc import Iterator
@@ -16,7 +16,7 @@ _PAUSE_SECONDS_MAX = 60.0
 
 @contextmanager
 def keep_worker(files: WorkerFiles) -> Iterator[None]:
-    """Hold a lease, and restart a worker that was killed. One that was stopped, or never ran, is not started."""
+    """Hold a lease, and restart the worker if it is killed, but not if it was stopped or never ran."""
     closing = threading.Event()
     thread = threading.Thread(target=_restart_killed, args=(files, closing), name="cortex-code-keeper", daemon=True)
     with files.hold_lease():
@@ -29,7 +29,7 @@ def keep_worker(files: WorkerFiles) -> Iterator[None]:
 
 
 def was_killed(files: WorkerFiles) -> bool:
-    """A worker that ends in order deletes its address before it releases its lock. Raises OSError."""
+    """Check for an address without a running worker, which a clean exit never leaves behind. Raises OSError."""
     return files.address.exists() and not files.is_running() and files.address.exists()
 
 

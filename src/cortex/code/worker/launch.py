@@ -1,4 +1,4 @@
-"""Reaching the worker: starting it where none runs, replacing an outdated one, and stopping it."""
+"""Connecting to the worker: starting it if needed, replacing an outdated one, and stopping it."""
 
 import time
 from pathlib import Path
@@ -20,7 +20,7 @@ COMMAND = build_python_command("-m", "cortex.code.worker")
 
 
 class WorkerLauncher:
-    """Connects to the worker of a folder."""
+    """A launcher for the worker of one code folder."""
 
     def __init__(self, files: WorkerFiles, *, may_start: bool = True) -> None:
         self._may_start = may_start
@@ -28,11 +28,11 @@ class WorkerLauncher:
         self._build = identify_build()
 
     def connect(self, check_cancelled: WaitCheck) -> "Channel":
-        """A connection that is ready for a job. Raises OSError where no worker can be had, TimedOut."""
+        """Return a connection that is ready for a job. Raises OSError if no worker can be started, or TimedOut."""
         check = launch.limit_wait(self._files, check_cancelled)
         while (connection := self._connect_to_current(check)) is None:
             if not self._may_start:
-                raise Unavailable("the code worker has ended")
+                raise Unavailable("the code worker has exited")
             with self._files.open_file(self._files.starting_lock) as handle, file_lock.try_lock(handle) as ours:
                 if ours:
                     return self._connect_to_current(check) or self._start(check)
@@ -61,11 +61,11 @@ class WorkerLauncher:
                 running = process.returncode is None
                 if (connection := self._connect_to_current(check)) is not None:
                     return connection
-            if process.returncode > 0:  # it gave up, and was neither killed nor stopped
+            if process.returncode > 0:  # it failed on its own, so a retry would not help
                 break
-        raise ChildProcessError(f"it ended at its start, see {self._files.log}")
+        raise ChildProcessError(f"the code worker exited during startup; see {self._files.log}")
 
 
 def stop_workers(code_folder: Path) -> list[int]:
-    """End the workers of a folder, of any installation, and wait for that. Returns their process ids."""
+    """Stop a folder's workers from all installations, wait for them to exit, and return their process ids."""
     return launch.stop_processes(WorkerFiles(code_folder))

@@ -6,23 +6,23 @@ from collections.abc import Callable
 from cortex.base.system import process_memory
 from cortex.code.residents import ResidentPool, ResidentSlot
 
-# Background work stops at this share of the limit, so that it does not fill caches that then have to be emptied.
+# Background work stops at this fraction of the limit, so that it does not fill caches that must then be emptied.
 BACKGROUND_SHARE = 0.85
 # After this long without a job, caches are emptied in all but the workspace that was used last.
 UNUSED_SECONDS = 600
-# Caches in use are emptied at most this often: a workspace that needs more than the limit stays usable.
+# Caches in use are emptied at most this often, so that a workspace that needs more than the limit stays usable.
 TRIM_SECONDS = 30
 
 
 class MemoryLimit:
-    """Empties the caches of residents, the least recently used first."""
+    """The memory limit, which is enforced by emptying the caches of open resources, least recently used first."""
 
     def __init__(self, measure_mb: Callable[[], float | None] = process_memory.resident_mb) -> None:
         self.limit_mb = float("inf")
         self._measure_mb = measure_mb
 
     def make_room(self, residents: ResidentPool) -> bool:
-        """Trim what has to be. Returns whether there is room for background work."""
+        """Trim caches as needed, and return whether there is room for background work."""
         slots, now = residents.list_slots(), time.monotonic()
         for slot in reversed(slots):
             may_trim = slot.trimmed_at < min(slot.used_at, now - TRIM_SECONDS)

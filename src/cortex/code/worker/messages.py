@@ -1,4 +1,4 @@
-"""What a client and the worker send each other, as MessagePack.
+"""The MessagePack messages between a client and the worker.
 
 A connection carries one job: the worker's greeting, the client's RunOrder, any ProgressUpdates, then the outcome.
 """
@@ -15,7 +15,7 @@ from cortex.code.jobs import CodeSettings, JobCaller
 
 
 class RunOrder(Struct, frozen=True, tag="run"):
-    """A job, by the name of its class. A `detached` one is finished even if its caller leaves."""
+    """A request to run a job, by class name. A `detached` job finishes even if its caller disconnects."""
 
     kind: str
     job: Raw
@@ -42,7 +42,7 @@ class JobFailure(Struct, frozen=True, tag="failure"):
 
     @classmethod
     def from_error(cls, error: errors.CortexError) -> "JobFailure":
-        """The error with bytes of file names escaped where they are not UTF-8."""
+        """Convert an error, escaping any bytes in file names that are not UTF-8."""
         message, hint = (text.encode(errors="backslashreplace").decode() for text in (error.message, error.hint))
         return cls(error.kind, message, hint, error.retry_after_ms)
 
@@ -51,7 +51,7 @@ class JobFailure(Struct, frozen=True, tag="failure"):
 
 
 def encode(message: Struct) -> bytes:
-    """Raises Invalid for text that UTF-8 cannot hold."""
+    """Encode a message. Raises Invalid for text that cannot be encoded as UTF-8."""
     try:
         return msgspec.msgpack.encode(message, enc_hook=_encode_value)
     except UnicodeEncodeError as error:
@@ -59,7 +59,7 @@ def encode(message: Struct) -> bytes:
 
 
 def decode(data: bytes | Raw, kind: Any) -> Any:
-    """A value of the type `kind`. Raises Unavailable where the other side has other fields."""
+    """Decode a value of the type `kind`. Raises Unavailable if the other process uses different fields."""
     try:
         return msgspec.msgpack.decode(data, type=kind, dec_hook=_decode_value)
     except msgspec.DecodeError as error:
@@ -68,7 +68,7 @@ def decode(data: bytes | Raw, kind: Any) -> Any:
 
 def version_error(detail: str) -> errors.Unavailable:
     return errors.Unavailable(
-        f"this process and the code worker do not understand each other ({detail})",
+        f"this process and the code worker are incompatible ({detail})",
         "if Cortex was updated, restart this process",
     )
 

@@ -21,7 +21,7 @@ CLOSE_SECONDS = 10
 
 
 class JobRunner:
-    """The handlers and their residents. `has_room` is asked each second: without room no background work is done."""
+    """A runner for job handlers and their open resources. Background work runs only while `has_room` returns true."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class JobRunner:
                 self._changed.notify_all()
 
     def close(self) -> None:
-        """Cancel running jobs, wait for them, and close the residents."""
+        """Cancel running jobs, wait for them, and close the open resources."""
         self._closing.set()
         with self._changed:
             self._changed.wait_for(lambda: not self._running, CLOSE_SECONDS)

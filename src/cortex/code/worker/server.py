@@ -25,16 +25,16 @@ from cortex.errors import CortexError, Internal, Unavailable
 
 JOBS_MAX = 128
 PROGRESS_SECONDS = 0.1
-# How long a new worker waits for its first job.
+# A new worker exits if no job arrives within this time.
 FIRST_JOB_SECONDS = 60
-# Allocations between two collections. Memos are many small objects that stay, and the default is 700.
+# Allocations between garbage collections. The default of 700 is too low for the many long-lived objects in caches.
 GC_THRESHOLD = 50_000
 
 logger = logging.getLogger("cortex.code.worker")
 
 
 def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
-    """Serve the code folder that the first argument names."""
+    """Serve the code folder that is passed as the first argument."""
     gc.freeze()
     gc.set_threshold(GC_THRESHOLD)
     files = WorkerFiles(Path(sys.argv[1]))
@@ -44,23 +44,23 @@ def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
         server.serve(listener)
     server.close()
     WATCHERS.stop()
-    os._exit(0)  # threads still wait at their connections, and freeing the memos one by one would take long
+    os._exit(0)  # threads still wait on their connections, and freeing the caches one by one would be slow
 
 
 class _RunningJob:
-    """What the thread of a job shares with the thread of its connection."""
+    """State that is shared between a job's thread and its connection's thread."""
 
     def __init__(self) -> None:
         self.cancelled = threading.Event()
         self.update: ProgressUpdate | None = None
-        self.outcome: JobSuccess | JobFailure = JobFailure.from_error(Internal("the code job gave no result"))
+        self.outcome: JobSuccess | JobFailure = JobFailure.from_error(Internal("the code job returned no result"))
 
     def report(self, done: int, total: int, label: str) -> None:
         self.update = ProgressUpdate(done, total, label)
 
 
 class WorkerServer(DaemonServer):
-    """Runs each job in a second thread, while the thread of its connection watches the client."""
+    """A server that runs each job in a second thread, while the connection's thread watches for a disconnect."""
 
     def __init__(self, files: WorkerFiles, handlers: Iterable[Handler]) -> None:
         super().__init__(files, idle_seconds=FIRST_JOB_SECONDS, build=identify_build())
@@ -70,11 +70,11 @@ class WorkerServer(DaemonServer):
         self._job_types = {job.__name__: job for job in self._runner.handlers}
 
     def is_needed(self) -> bool:
-        """Whether a session holds a lease, or a watcher has work."""
+        """Check whether a client holds a lease, or a watcher has work."""
         return self._worker_files.is_leased() or WATCHERS.is_needed(self.idle_seconds)
 
     def close(self) -> None:
-        """End the jobs, close the workspaces, and let the last outcomes go out."""
+        """Stop the jobs, close the workspaces, and send the last outcomes."""
         self.stopping.set()
         self._runner.close()
         super().close()
@@ -83,14 +83,16 @@ class WorkerServer(DaemonServer):
         """Run the job that `order` describes."""
         try:
             if self.connections > JOBS_MAX:
-                raise Unavailable(f"the code worker has {JOBS_MAX} jobs", "try again", retry_after_ms=1_000)
+                raise Unavailable(
+                    f"the code worker is at its limit of {JOBS_MAX} jobs", "try again", retry_after_ms=1_000
+                )
             self._supervise(connection, messages.decode(order, RunOrder))
         except CortexError as error:
             connection.send_bytes(messages.encode(JobFailure.from_error(error)))
         return True
 
     def _supervise(self, connection: Connection, order: RunOrder) -> None:
-        """Run a job, pass on its progress and outcome, and cancel it if the client leaves."""
+        """Run a job, forward its progress and outcome, and cancel it if the client disconnects."""
         self.idle_seconds, self._memory.limit_mb = order.settings.idle_seconds, order.settings.memory_mb
         job, sent, finished = _RunningJob(), None, False
         thread = threading.Thread(target=self._run, args=(order, job), daemon=True)
@@ -99,7 +101,7 @@ class WorkerServer(DaemonServer):
             while not finished:
                 thread.join(PROGRESS_SECONDS)
                 finished = not thread.is_alive()
-                if connection.poll():  # a client sends nothing more, so this is the end of its connection
+                if connection.poll():  # the client sends nothing more, so readable means disconnected
                     return
                 if (update := job.update) is not None and update != sent:
                     connection.send_bytes(messages.encode(update))
@@ -119,7 +121,7 @@ class WorkerServer(DaemonServer):
             running.outcome = JobSuccess(Raw(messages.encode(result)))
         except CortexError as error:
             running.outcome = JobFailure.from_error(error)
-        except Exception as error:  # a fault of ours is logged and reported to its caller; other jobs go on
+        except Exception as error:  # a bug: log it and report it to the caller, so that other jobs continue
             logger.exception("%s failed", order.kind)
             fault = Internal(f"{order.kind} failed with {type(error).__name__}", f"{self.files.log} has the details")
             running.outcome = JobFailure.from_error(fault)

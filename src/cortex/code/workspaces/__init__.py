@@ -1,1 +1,1 @@
-"""Workspaces: finding and registering repositories and folders, their work files, and opening their trees."""
+"""Workspaces: finding and registering repositories and folders, and opening their databases and trees."""

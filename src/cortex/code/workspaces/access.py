@@ -1,4 +1,4 @@
-"""From a job to its workspace and tree: which one is meant, and whether the caller may see it."""
+"""Finding the workspace and tree that a job refers to, and checking that the caller may access them."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -26,7 +26,7 @@ _CREATE_HINT = "register one with `cortex workspace create NAME FOLDER`"
 
 
 class JobTarget(NamedTuple):
-    """What a job is about. `root` is the worktree that the caller is in or named, `folder` its place in there."""
+    """The target of a job. `root` is the caller's or the named worktree, and `folder` the caller's folder in it."""
 
     record: WorkspaceRecord
     tree_name: str | None = None
@@ -35,14 +35,14 @@ class JobTarget(NamedTuple):
 
 
 class OpenedTree(NamedTuple):
-    """A refreshed and indexed tree. `folder` is where the caller is, relative to the root."""
+    """A refreshed and indexed tree. `folder` is the caller's folder, relative to the root."""
 
     workspace: Workspace
     view: IndexedTree
     folder: str
 
     def locate(self, path: str) -> str:
-        """The tree's path for one that counts from the caller's folder or, if only that exists, from the root."""
+        """Resolve a path relative to the caller's folder, or relative to the root if it exists only there."""
         nearby = self.view.locate(path, self.folder)
         if not self.folder or ".." in Path(path).parts or self._exists(nearby):
             return nearby
@@ -56,7 +56,7 @@ class OpenedTree(NamedTuple):
 def ask_tree(
     ctx: JobContext, job: TreeJob[Any], question: Callable[[OpenedTree], T], deadline: float | None = None
 ) -> T:
-    """Answer a question about the job's tree. It is asked again if a file or the index changes under it."""
+    """Run a query on the job's tree. It is retried if a file or the index changes while it runs."""
     target = find_target(ctx, job)
     with use_workspace(ctx, target.record) as workspace:
         return workspace.retry(lambda: question(_open_target(ctx, workspace, target, deadline)))
@@ -64,7 +64,7 @@ def ask_tree(
 
 @contextmanager
 def open_tree(ctx: JobContext, job: TreeJob[Any], deadline: float | None = None) -> Iterator[OpenedTree]:
-    """The job's tree, for work that must not be repeated."""
+    """Open the job's tree, for work that must not be retried."""
     target = find_target(ctx, job)
     with use_workspace(ctx, target.record) as workspace:
         yield workspace.retry(lambda: _open_target(ctx, workspace, target, deadline))
@@ -72,14 +72,14 @@ def open_tree(ctx: JobContext, job: TreeJob[Any], deadline: float | None = None)
 
 @contextmanager
 def open_workspace(ctx: JobContext, job: WorkspaceJob[Any]) -> Iterator[Workspace]:
-    """The job's workspace, with no tree refreshed."""
+    """Open the job's workspace without refreshing any tree."""
     with use_workspace(ctx, find_target(ctx, job).record) as workspace:
         yield workspace
 
 
 @contextmanager
 def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspace]:
-    """A workspace, for this job alone. The key of its resident is its folder."""
+    """Lock a workspace for this job. Its folder is its key in the resource pool."""
 
     def open_resident() -> Workspace:
         return Workspace(record, ctx.settings, watch=ctx.in_worker)
@@ -95,7 +95,7 @@ def use_workspace(ctx: JobContext, record: WorkspaceRecord) -> Iterator[Workspac
 
 
 def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
-    """The workspace that a job names; else that of the caller's folder, adopted if need be; else the newest."""
+    """Find the workspace that a job names, or that of the caller's folder (registered if needed), or the newest."""
     own = ctx.settings.folder
     records = registry.recall_records(own) if ctx.in_worker else registry.list_workspaces(own).workspaces
     tree_name = job.tree if isinstance(job, TreeJob) else None
@@ -119,7 +119,7 @@ def find_target(ctx: JobContext, job: WorkspaceJob[Any]) -> JobTarget:
 
 
 def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | None) -> WorkspaceRecord:
-    """The workspace with this name, id or root, or else the newest, among those that the caller may see."""
+    """Return the accessible workspace with this name, id or root, or the newest one if `name` is None."""
     visible = [record for record in reversed(records) if ctx.caller.reaches(record.project)]
     if name is None and visible:
         return min(visible, key=lambda record: record.adopted)
@@ -133,14 +133,14 @@ def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | N
 
 
 def expand_folder(text: str, start: Path) -> Path:
-    """The real, absolute path of a folder that a user typed."""
+    """Return the real, absolute path of a folder that a user typed."""
     return real_path(start / os.path.expanduser(text))  # noqa: PTH111 (Path.expanduser raises for an unknown user)
 
 
 def _find_named_folder(
     name: str | None, start: Path, current: TreeLocation, records: list[WorkspaceRecord]
 ) -> Path | None:
-    """The folder that a job's `tree` names. `docs` means the branch, even if the repository has such a folder."""
+    """Return the folder that a job's `tree` names. A bare name like `docs` means the branch, not a subfolder."""
     if name is None or not os.path.isdir(folder := expand_folder(name, start)):  # noqa: PTH112 (it must not raise)
         return None
     is_path = name.startswith((".", "~")) or name.endswith("/") or Path(name).is_absolute()
@@ -152,18 +152,18 @@ def _find_or_adopt(
 ) -> WorkspaceRecord:
     root, record = location.tree_root, next(filter(location.belongs_to, records), None)
     if record is None and ctx.caller.may_register:
-        if not os.access(root, os.F_OK):  # as after its worktree was removed: no other workspace is meant
+        if not os.access(root, os.F_OK):  # as after a worktree removal; do not fall back to another workspace
             raise NotFound(f"the folder {root} does not exist", "change to a folder that exists")
         created = [other for other in records if not other.adopted and ctx.caller.reaches(other.project)]
         if created and not is_named and (is_too_wide(root) or not (location.git_folder or may_hold_source(root))):
             return created[-1]
         if is_too_wide(root):
-            raise Invalid(f"{root} is too wide to be indexed unasked", f"go to a project's folder, or {_CREATE_HINT}")
+            raise Invalid(f"{root} is too broad to index automatically", f"go to a project's folder, or {_CREATE_HINT}")
         home = project_detection.user_home() or Path(root.anchor)
         project = project_detection.detect(root, home=home) if is_named else ctx.caller.project
         record = registry.adopt_workspace(ctx.settings.folder, location, project)
     if record is None or not ctx.caller.reaches(record.project):
-        raise NotFound("this folder is in no workspace", _CREATE_HINT)
+        raise NotFound("this folder is not in a workspace", _CREATE_HINT)
     return record
 
 

@@ -1,4 +1,4 @@
-"""Work between questions. Each function yields after a short step, so that a question never waits long."""
+"""Background work between queries. Each function yields after a short step, so that a query never waits long."""
 
 import os
 import time
@@ -16,22 +16,22 @@ from cortex.errors import Unavailable
 
 _INDEX_STEP_SECONDS = 0.5
 _WARM_STEP_SECONDS = 0.05
-# Every edit empties the resolver's memo, so this is the processor time that an edit may cost in the background.
+# Every edit empties the resolver's cache, so this is the background CPU time that one edit may cost.
 _WARM_SECONDS_MAX = 2.0
 
 
 def finish_indexing(view: IndexedTree) -> Iterator[None]:
-    """Go on with what a question left at its deadline."""
+    """Continue indexing the files that a query left unindexed at its deadline."""
     while view.tree.unindexed:
         deadline = time.monotonic() + _INDEX_STEP_SECONDS
         view.catch_up(silent, deadline)
         if time.monotonic() < deadline:
-            return  # whatever is left cannot be read before the next refresh
+            return  # the remaining files cannot be read before the next refresh
         yield
 
 
 def warm_resolver(view: IndexedTree) -> Iterator[None]:
-    """Find again the callers that were asked for before an edit, then the calls in the files that changed last."""
+    """Refill the resolver's cache: first the callers queried before an edit, then calls in recently changed files."""
     if warm_resolver not in view.memo:
         subjects = [*reversed(view.resolver.recent_units), *reversed(view.tree.previous), *view.sources]
         view.memo[warm_resolver] = deque(dict.fromkeys(subjects)), 0.0
@@ -46,7 +46,7 @@ def warm_resolver(view: IndexedTree) -> Iterator[None]:
 
 
 def _resolve_briefly(view: IndexedTree, subject: UnitId | str) -> bool:
-    """Work on a unit or a file for one step. Returns whether to go on to the next."""
+    """Resolve a symbol or a file for one step. Return whether to move on to the next one."""
     resolver, deadline = view.resolver, time.monotonic() + _WARM_STEP_SECONDS
     if isinstance(subject, UnitId):
         return not resolver.callers(subject, deadline=deadline).partial

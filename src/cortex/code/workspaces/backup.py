@@ -1,4 +1,4 @@
-"""Work files inside a backup of the memory, which so stays one file. Indexes are derived and left out."""
+"""Storing workspace databases inside a backup, so that it remains one file. Indexes can be rebuilt and are omitted."""
 
 import re
 from contextlib import ExitStack, closing, suppress
@@ -27,14 +27,14 @@ _WORKSPACE_ID = re.compile(r"\w[\w.-]*")
 
 
 class InstalledWorkFile(NamedTuple):
-    """Where the replaced work file is kept, and what became of the versions that it had forgotten."""
+    """The path of the replaced database's copy, and a note on forgotten versions and changed commands."""
 
     kept: Path | None
     note: str | None
 
 
 def pack_work_files(code_folder: Path, target: Tx) -> list[str]:
-    """Add a consistent copy of each sound work file to the backup `target`. Returns why the others were left out."""
+    """Add a consistent copy of each intact workspace database to the backup `target`. Return errors for the others."""
     errors = []
     with target:
         if not target.table_exists("main", "packed_work_file"):
@@ -57,7 +57,7 @@ def pack_work_files(code_folder: Path, target: Tx) -> list[str]:
 
 
 def find_damage(code_folder: Path, progress: Progress) -> dict[str, str]:
-    """What is wrong with each damaged work file, by the id of its workspace."""
+    """Return an error message for each damaged workspace database, by workspace id."""
     damage = {}
     for path in sorted(code_folder.glob(f"[!.]*/{WORK_FILE_NAME}")):
         try:
@@ -77,11 +77,11 @@ def _check(db: Tx, workspace: str, progress: Progress) -> None:
 
 
 def unpack_work_files(copy: Tx, scratch: Path, progress: Progress, only: str | None = None) -> list[Path]:
-    """Write a backup's work files into `scratch`, migrated and checked; with `only`, that of this name or id."""
+    """Extract, migrate and check a backup's workspace databases in `scratch`. `only` selects one by name or id."""
     files: dict[str, Path] = {}
     for workspace, data in copy.execute("SELECT workspace, data FROM packed_work_file ORDER BY rowid"):
         if not (isinstance(workspace, str) and _WORKSPACE_ID.fullmatch(workspace) and isinstance(data, bytes)):
-            raise Corrupt("the backup holds a work file that has no place here", "restore another backup")
+            raise Corrupt("the backup contains an invalid workspace database entry", "restore another backup")
         if workspace not in files:
             files[workspace] = scratch / workspace
             create_file(files[workspace])
@@ -103,34 +103,35 @@ def _read_name(path: Path) -> str | None:
 
 
 def install_work_file(code_folder: Path, unpacked: Path, *, restore_forgotten: bool = False) -> InstalledWorkFile:
-    """Give a workspace the content of an unpacked work file, without the versions that it has forgotten since."""
+    """Install an unpacked workspace database, without the versions that were forgotten after the backup."""
     path = code_folder / unpacked.name / WORK_FILE_NAME
     stamp = "".join(filter(str.isdigit, times.now()))
-    kept = path.with_name(f"{path.name}.before-restore-{stamp}.bak")
+    backup_path = path.with_name(f"{path.name}.before-restore-{stamp}.bak")
     private_files.make_folder(code_folder)
     with change_registry(code_folder), closing(_open(unpacked)) as source:
         private_files.make_folder(path.parent)
         existed = path.exists()
-        note = None if existed else f"workspace {unpacked.name} was missing or deleted here, and is back"
+        note = None if existed else f"workspace {unpacked.name} was missing or deleted here, and was restored"
         if existed and not restore_forgotten:
             note = _erase_forgotten(path, source)
         if existed:
             note = "; ".join(filter(None, [note, _compare_commands(path, source)])) or None
-        if not (existed and _overwrite(path, source, kept)):
+        if not (existed and _overwrite(path, source, backup_path)):
             for suffix in ("-wal", "-shm", ""):
                 if (part := Path(f"{path}{suffix}")).exists():
-                    part.rename(f"{kept}{suffix}")
+                    part.rename(f"{backup_path}{suffix}")
             backup.copy_to(source, path)
-    return InstalledWorkFile(kept if existed else None, note)
+    return InstalledWorkFile(backup_path if existed else None, note)
 
 
 def _erase_forgotten(path: Path, source: Tx) -> str | None:
-    """Erase from `source` the contents that the work file at `path` has forgotten. Returns a line for the report."""
+    """Erase from `source` the contents that the database at `path` has forgotten. Return a line for the report."""
     workspace = path.parent.name
     try:
         with closing(_open(path)) as current, work_file.translate_errors(path):
             marked = {str(blob) for (blob,) in current.execute("SELECT oid FROM version WHERE omitted = 'forgotten'")}
-            # The files of snapshots are never pruned, and have no version row that could say "forgotten".
+            # Snapshot files are never pruned, so a missing one was forgotten, although it has no version row to record
+            # that.
             missing = (marked | list_pinned(current)).difference(work_file.list_contents(current))
     except Corrupt:
         return f"workspace {workspace} was damaged, so versions forgotten since the backup are back: see `vfs forget`"
@@ -143,7 +144,7 @@ def _erase_forgotten(path: Path, source: Tx) -> str | None:
 
 
 def _compare_commands(path: Path, source: Tx) -> str | None:
-    """Name the commands in `source` that were unset or changed since. Remote callers may no longer run them."""
+    """Report the commands in `source` that were unset or changed after the backup, and disallow remote use of them."""
     query = "SELECT name, command, allow_remote FROM command"
     try:
         with closing(_open(path)) as current, work_file.translate_errors(path):
@@ -160,16 +161,16 @@ def _compare_commands(path: Path, source: Tx) -> str | None:
     )
 
 
-def _overwrite(path: Path, source: Tx, kept: Path) -> bool:
-    """Replace a work file's content in place, since other processes may have it open. False if it is damaged."""
+def _overwrite(path: Path, source: Tx, backup_path: Path) -> bool:
+    """Overwrite a database in place, since other processes may have it open. Return False if it is damaged."""
     try:
         with (
             closing(_open(path)) as target,
             closing(_open(path)) as reader,
             target.backup("main", source, "main") as copying,
         ):
-            copying.step(0)  # takes the write lock, so that the kept copy misses no commit
-            backup.copy_to(reader, kept)
+            copying.step(0)  # take the write lock, so that the saved copy misses no commit
+            backup.copy_to(reader, backup_path)
             copying.step(-1)
     except (Corrupt, apsw.CorruptError):
         return False
@@ -179,5 +180,5 @@ def _overwrite(path: Path, source: Tx, kept: Path) -> bool:
 def _open(path: Path) -> Tx:
     try:
         return work_file.open_work_file(path)
-    except Invalid as error:  # no SQLite file: for a path that no user typed, that is damage
+    except Invalid as error:  # not an SQLite file; since Cortex chose the path, that means damage
         raise Corrupt(error.message, "restore another backup") from None

@@ -1,4 +1,4 @@
-"""The handlers of the jobs about workspaces and their index."""
+"""Job handlers for workspaces and their index."""
 
 import os
 import time
@@ -32,7 +32,7 @@ STATUS_SECONDS = 2.0
 
 
 def index_code(ctx: JobContext, job: jobs.IndexCode) -> IndexStatus:
-    """Index a tree completely, and delete what no tree needs."""
+    """Index a tree completely, and delete index data that no tree needs."""
     target = access.find_target(ctx, job)
     with access.use_workspace(ctx, target.record) as workspace:
         if job.rebuild:
@@ -57,15 +57,15 @@ def create_workspace(ctx: JobContext, job: jobs.CreateWorkspace) -> WorkspaceDet
     if not ctx.caller.may_register:
         raise Forbidden("only an admin of all projects may register a folder of this machine")
     if ctx.caller.folder is None and not Path(job.root_path or "").is_absolute():
-        raise Invalid("root_path must be an absolute path on the node's machine")
+        raise Invalid("root_path must be an absolute path on the server's machine")
     root = access.expand_folder(job.root_path or ".", Path(ctx.caller.folder or "/"))
     existing = next((folder for folder in (root, *root.parents) if os.access(folder, os.F_OK)), None)
     if existing is None or not existing.is_dir():
-        raise Invalid(f"{existing or root} is not a folder", "give a folder, or a path where one can be made")
+        raise Invalid(f"{existing or root} is not a folder", "specify a folder, or a path at which one can be created")
     if root.is_relative_to(ctx.settings.folder.resolve()) or root == root.parent:
-        raise Invalid(f"{root} cannot be a workspace", "give a project's folder")
+        raise Invalid(f"{root} cannot be a workspace", "specify a project's folder")
     if job.root_path is None and locating.is_too_wide(root):
-        raise Invalid(f"{root} is too wide to be indexed unasked", "give the folder")
+        raise Invalid(f"{root} is too broad to index automatically", "specify the folder explicitly")
     location = locating.locate_root(root) if job.root_path else locating.locate_folder(root, ())
     record = registry.create_workspace(ctx.settings.folder, job.name, location, ctx.caller.project, job.workspace_type)
     with access.use_workspace(ctx, record) as workspace:
@@ -73,7 +73,7 @@ def create_workspace(ctx: JobContext, job: jobs.CreateWorkspace) -> WorkspaceDet
 
 
 def list_workspaces(ctx: JobContext, job: jobs.ListWorkspaces) -> WorkspaceList:
-    """The project of an unreadable workspace is unknown, so only a caller who sees all projects hears of it."""
+    """List accessible workspaces. An unreadable one has no known project, so it is reported only with full access."""
     everything = registry.list_workspaces(ctx.settings.folder)
     visible = [record for record in everything.workspaces if ctx.caller.reaches(record.project)]
     return everything if ctx.caller.projects is None else WorkspaceList(visible)
@@ -86,12 +86,12 @@ def show_workspace(ctx: JobContext, job: jobs.ShowWorkspace) -> WorkspaceDetails
 
 
 def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDeleted:
-    """Delete a workspace, unless that would lose kept content."""
+    """Delete a workspace, unless that would lose the only copy of some content."""
     record = access.choose_record(ctx, registry.list_workspaces(ctx.settings.folder).workspaces, job.workspace)
     with access.use_workspace(ctx, record) as workspace:
-        if not job.force and (kept := _count_only_copies(ctx, workspace)):
+        if not job.force and (only_copies := _count_only_copies(ctx, workspace)):
             raise Conflict(
-                f"{record.name} keeps {counted(kept, 'file version')} that may exist nowhere else",
+                f"{record.name} stores {counted(only_copies, 'file version')} that may exist nowhere else",
                 "add --force to delete it anyway",
             )
         WATCHERS.stop(workspace.folder)
@@ -103,15 +103,15 @@ def delete_workspace(ctx: JobContext, job: jobs.DeleteWorkspace) -> WorkspaceDel
 
 
 def verify_workspace(ctx: JobContext, job: jobs.VerifyWorkspace) -> WorkspaceVerification:
-    """Check both files, then read every file of the caller's tree again, whatever its stat data says."""
+    """Check both databases, then reread every file of the caller's tree, ignoring cached stat data."""
     target = access.find_target(ctx, job)
     with access.use_workspace(ctx, target.record) as workspace:
-        kept, problems = verification.check_work_file(workspace.work_db, ctx.progress)
+        content_count, problems = verification.check_work_file(workspace.work_db, ctx.progress)
         if repairs := verification.check_index(workspace.index.db, ctx.progress):
             workspace.index.reset()
             workspace.check_index()
         tree = workspace.tree(start=target.root)
-        if not problems:  # a refresh writes to the work file
+        if not problems:  # a refresh writes to the workspace database
             workspace.refresh(tree, ctx.progress)
             if isinstance(tree, DiskTree):
                 tree.distrust_stat_data()
@@ -120,21 +120,21 @@ def verify_workspace(ctx: JobContext, job: jobs.VerifyWorkspace) -> WorkspaceVer
             workspace=target.record.name,
             ok=not problems,
             files=len(tree.files),
-            kept_contents=kept,
+            kept_contents=content_count,
             problems=problems,
             repairs=repairs,
         )
 
 
 def _count_only_copies(ctx: JobContext, workspace: Workspace) -> int:
-    """How many kept contents are in no worktree."""
-    kept = set(work_file.list_contents(workspace.work_db))
+    """Count the stored contents that no worktree has."""
+    stored = set(work_file.list_contents(workspace.work_db))
     for worktree in workspace.retry(workspace.worktrees):
-        if kept:
+        if stored:
             tree = workspace.tree(start=Path(worktree.root))
             workspace.refresh(tree, ctx.progress)
-            kept -= {entry.blob for entry in tree.files.values()}
-    return len(kept)
+            stored -= {entry.blob for entry in tree.files.values()}
+    return len(stored)
 
 
 def _lift_quarantine(workspace: Workspace) -> None:

@@ -1,4 +1,4 @@
-"""The requests about workspaces and their index."""
+"""Requests for workspaces and their index."""
 
 from typing import Annotated, ClassVar
 
@@ -24,7 +24,7 @@ _ROOT = Meta(
     min_length=1,
     max_length=4096,
     pattern=r"\A[^\x00]*\Z",
-    description="Its folder, which need not exist yet; the current repository or folder unless given.",
+    description="Root folder, which need not exist yet (default: the current repository or folder).",
     extra={"form": "text without NUL"},
 )
 
@@ -32,21 +32,21 @@ _ROOT = Meta(
 class IndexCode(TreeJob[IndexStatus], frozen=True, kw_only=True):
     """Index a tree now.
 
-    Every question does this by itself. An interrupted run resumes where it stopped.
+    Every query also does this automatically. An interrupted run resumes where it stopped.
     """
 
     retry: Annotated[bool, Meta(description="Parse quarantined files again.")] = False
-    rebuild: Annotated[bool, Meta(description="Throw the workspace's index away first.")] = False
+    rebuild: Annotated[bool, Meta(description="Discard the workspace's index first.")] = False
 
 
 class ShowIndexStatus(TreeJob[IndexStatus], frozen=True, kw_only=True):
-    """Show what is indexed of a tree, and which files are skipped or quarantined."""
+    """Show a tree's index status, and its skipped or quarantined files."""
 
 
 class CreateWorkspace(Job[WorkspaceDetails], frozen=True, kw_only=True):
     """Register a repository or folder as a workspace.
 
-    Questions asked inside a repository need no registration. Callers over the network do.
+    A local query registers its repository automatically. Remote callers can use only registered workspaces.
     """
 
     writes: ClassVar[bool] = True
@@ -54,7 +54,9 @@ class CreateWorkspace(Job[WorkspaceDetails], frozen=True, kw_only=True):
 
     name: Annotated[str, _NAME]
     root_path: Annotated[str, _ROOT] | None = None
-    workspace_type: Annotated[WorkspaceType, Meta(description="Found from its files unless given.")] | None = None
+    workspace_type: (
+        Annotated[WorkspaceType, Meta(description="Project type (default: detected from its files).")] | None
+    ) = None
 
 
 class ListWorkspaces(Job[WorkspaceList], frozen=True, kw_only=True):
@@ -66,13 +68,13 @@ class ShowWorkspace(WorkspaceJob[WorkspaceDetails], frozen=True, kw_only=True):
 
 
 class DeleteWorkspace(Job[WorkspaceDeleted], frozen=True, kw_only=True):
-    """Delete a workspace's index and work file; its folder stays as it is."""
+    """Delete a workspace's index and database, but not its source folder."""
 
     writes: ClassVar[bool] = True
 
     workspace: Annotated[WorkspaceField, Meta(description="Name of the workspace.")]
-    force: Annotated[bool, Meta(description="Delete it even if it keeps content that may exist nowhere else.")] = False
+    force: Annotated[bool, Meta(description="Delete it even if it has content that may exist nowhere else.")] = False
 
 
 class VerifyWorkspace(WorkspaceJob[WorkspaceVerification], frozen=True, kw_only=True):
-    """Check a workspace's work file and index, and rebuild a damaged index."""
+    """Check a workspace's database and index, and rebuild a damaged index."""

@@ -1,4 +1,4 @@
-"""Which repository or plain folder a folder belongs to."""
+"""Finding the repository or plain folder that a folder belongs to."""
 
 import os
 import tempfile
@@ -35,13 +35,13 @@ class TreeLocation(NamedTuple):
     git_folder: Path | None = None
 
     def belongs_to(self, record: WorkspaceRecord) -> bool:
-        """Whether this is a tree of the workspace."""
+        """Check whether this tree belongs to the workspace."""
         same_repository = self.git_folder is not None and str(self.git_folder) == record.git_folder
         return same_repository or str(self.workspace_root) == record.root
 
 
 def locate_root(root: Path) -> TreeLocation:
-    """The location of the tree whose root is exactly this folder."""
+    """Return the location of the tree whose root is exactly this folder."""
     folders = find_git_folders(root)
     if folders is None:
         return TreeLocation(root, root)
@@ -50,10 +50,11 @@ def locate_root(root: Path) -> TreeLocation:
 
 
 def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocation:
-    """The tree that holds a folder.
+    """Return the location of the tree that contains a folder.
 
-    That is the nearest repository or workspace that a person created; else the nearest folder that was adopted before
-    or has a manifest; else the folder itself. A repository of dotfiles in the home folder does not claim all below it.
+    That is the nearest repository or explicitly created workspace, or else the nearest folder that was registered
+    automatically or has a manifest, or else the folder itself. A dotfiles repository in the home folder does not claim
+    the folders below it.
     """
     created = {record.root for record in records if not record.adopted}
     adopted = {record.root for record in records}
@@ -68,13 +69,13 @@ def locate_folder(folder: Path, records: Sequence[WorkspaceRecord]) -> TreeLocat
 
 
 def is_too_wide(folder: Path) -> bool:
-    """Whether a folder is the home folder, the temporary folder or above them. Nobody indexes those by accident."""
+    """Check whether a folder is or contains the home or temporary folder, which must not be indexed by accident."""
     shared = (user_home() or folder.anchor, tempfile.gettempdir(), folder.anchor)
     return any(real_path(Path(path)).is_relative_to(folder) for path in shared)
 
 
 def may_hold_source(folder: Path) -> bool:
-    """False if a quick look proves that a folder has no source file outside hidden folders."""
+    """Return False if a quick scan proves that a folder has no source file outside hidden folders."""
     walk = os.walk(folder)
     for _, folders, files in islice(walk, _SAMPLED_FOLDERS_MAX):
         if any(map(detect_language, files)):
@@ -84,13 +85,13 @@ def may_hold_source(folder: Path) -> bool:
 
 
 def detect_type(root: Path) -> WorkspaceType:
-    """The type that the manifests in a root agree on."""
+    """Return the workspace type that the manifests in a root agree on, or "mixed"."""
     types = _list_manifest_types(root)
     return types.pop() if len(types) == 1 else "mixed"
 
 
 def _is_repository(root: Path) -> bool:
-    """A bare repository inside a checkout does not count: it may be committed files, with any git configuration."""
+    """Check for a repository. Ignore a bare one inside a checkout, which could bring unsafe git settings."""
     folders = find_git_folders(root)
     if folders is None or folders.private != root:
         return folders is not None

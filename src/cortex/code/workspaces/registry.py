@@ -1,4 +1,4 @@
-"""The workspaces of one Cortex home. Each is a folder in `code/`, and its work file says what it stands for."""
+"""The registry of workspaces in one Cortex home. Each is a folder in `code/`, whose database holds its record."""
 
 import hashlib
 import os
@@ -31,7 +31,7 @@ _ADOPTED_NAME_CHARACTERS_MAX = 40
 
 
 def list_workspaces(folder: Path) -> WorkspaceList:
-    """All workspaces, the oldest first. One unreadable work file does not hide the others."""
+    """Return all workspaces, oldest first. One unreadable database does not hide the others."""
     records, unreadable = [], []
     for path in sorted(folder.glob(f"[!.]*/{WORK_FILE_NAME}")):
         try:
@@ -42,14 +42,14 @@ def list_workspaces(folder: Path) -> WorkspaceList:
 
 
 def recall_records(folder: Path) -> list[WorkspaceRecord]:
-    """Like `list_workspaces`, but it reads no work file until the registry changes, so `revision` may be behind."""
+    """Return the workspace records, cached until the registry changes, so their `revision` may be outdated."""
     listed = _list_as_of(folder, stamp_file(folder))
     return (list_workspaces(folder) if listed.unreadable else listed).workspaces
 
 
 @contextmanager
 def change_registry(folder: Path) -> Iterator[None]:
-    """Hold the registry's lock. Touching the folder tells `recall_records` in every process to read again."""
+    """Hold the registry's lock, and touch the folder to invalidate the `recall_records` cache of every process."""
     with hold_lock(folder / "registry.lock"):
         os.utime(folder)  # in case this process is killed
         try:
@@ -59,25 +59,27 @@ def change_registry(folder: Path) -> Iterator[None]:
 
 
 def adopt_workspace(folder: Path, location: TreeLocation, project: str) -> WorkspaceRecord:
-    """The workspace of a location, registered under its folder's name if it is new."""
+    """Return the workspace of a location, registering it under its folder's name if it is new."""
     with _lock_registry(folder) as records:
         if existing := _find_or_follow(folder, records, location):
             return existing
         names = {record.name for record in records}
-        name = next(name for name in _number(_suggest_name(location.workspace_root)) if name not in names)
+        name = next(name for name in _list_numbered_names(_suggest_name(location.workspace_root)) if name not in names)
         return _insert(folder, _make_record(name, location, project))
 
 
 def create_workspace(
     folder: Path, name: str, location: TreeLocation, project: str, workspace_type: WorkspaceType | None
 ) -> WorkspaceRecord:
-    """Register a location by name. A workspace that was adopted there takes the name and keeps its work."""
+    """Register a location by name. An automatically registered workspace there is renamed and keeps its data."""
     with _lock_registry(folder) as records:
         existing = _find_or_follow(folder, records, location)
         if any(other.name == name and not (existing and existing.id == other.id) for other in records):
-            raise Conflict(f"a workspace named {name} exists already", "choose another name")
+            raise Conflict(f"a workspace named {name} already exists", "choose another name")
         if existing and not existing.adopted and existing.name != name:
-            raise Conflict(f"{existing.root} is the workspace {existing.name} already", "use that one, or delete it")
+            raise Conflict(
+                f"{existing.root} is already registered as the workspace {existing.name}", "use that one, or delete it"
+            )
         record = existing or _make_record(name, location, project)
         workspace_type = workspace_type or record.workspace_type
         record = replace(record, name=name, project=project, workspace_type=workspace_type, adopted=False)
@@ -85,7 +87,7 @@ def create_workspace(
 
 
 def delete_workspace(folder: Path, record: WorkspaceRecord) -> None:
-    """Remove the index and the work file of a workspace."""
+    """Remove the index and the database of a workspace."""
     with _lock_registry(folder):
         shutil.rmtree((folder / record.id).rename(folder / _SCRATCH_NAME))
 
@@ -97,7 +99,7 @@ def _lock_registry(folder: Path) -> Iterator[list[WorkspaceRecord]]:
         try:
             yield list_workspaces(folder).workspaces
         except OSError as error:
-            raise Unavailable(f"{folder} cannot be changed ({error.strerror})", "try again") from None
+            raise Unavailable(f"cannot change {folder}: {error.strerror}", "try again") from None
 
 
 @lru_cache(maxsize=1)
@@ -112,12 +114,12 @@ def _read_record(path: Path, _stamps: object) -> WorkspaceRecord:
 
 
 def _find_or_follow(folder: Path, records: list[WorkspaceRecord], location: TreeLocation) -> WorkspaceRecord | None:
-    """The workspace at a location. If its root was renamed to there, the record is updated."""
+    """Return the workspace at a location, or None. If a workspace's root was moved there, update its record."""
     if existing := next(filter(location.belongs_to, records), None):
         return existing
-    identity = _identify(location.workspace_root)
+    identity = _identify_root(location.workspace_root)
     for record in records:
-        if identity and record.root_identity == identity != _identify(Path(record.root)):
+        if identity and record.root_identity == identity != _identify_root(Path(record.root)):
             moved = _make_record(record.name, location, record.project)
             return _update(folder, replace(record, root=moved.root, git_folder=moved.git_folder))
     return None
@@ -137,23 +139,24 @@ def _make_record(name: str, location: TreeLocation, project: str) -> WorkspaceRe
         workspace_type=detect_type(location.tree_root),
         adopted=True,
         created_at=now(),
-        root_identity=_identify(root),
+        root_identity=_identify_root(root),
     )
 
 
 def _insert(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
-    for workspace_id in _number(record.id):
+    for workspace_id in _list_numbered_names(record.id):
         path = folder / workspace_id / WORK_FILE_NAME
         if not path.exists():
             break
-        # Either a workspace that moved away, or this root's own, unreadable one: starting anew would hide its work.
+        # The id belongs to a workspace that moved, or to this root's own unreadable one. In that case fail, since a new
+        # workspace would hide its data.
         try:
             _read_record(path, object())
         except CortexError as error:
-            raise type(error)(error.message, f"restore or upgrade, or move {path.parent} away to start anew") from None
+            raise type(error)(error.message, f"restore or upgrade, or move {path.parent} away to start over") from None
     create_file(folder / _SCRATCH_NAME / WORK_FILE_NAME)
     _update(folder, replace(record, id=_SCRATCH_NAME))
-    shutil.rmtree(path.parent, ignore_errors=True)  # an index without a work file
+    shutil.rmtree(path.parent, ignore_errors=True)  # an index without a workspace database
     (folder / _SCRATCH_NAME).rename(path.parent)
     sync_folder(folder)
     return replace(record, id=workspace_id)
@@ -166,7 +169,7 @@ def _update(folder: Path, record: WorkspaceRecord) -> WorkspaceRecord:
     return record
 
 
-def _identify(root: Path) -> str | None:
+def _identify_root(root: Path) -> str | None:
     identity = identify_folder(root)
     return f"{identity.inode}:{identity.created_ns}" if identity and identity.created_ns else None
 
@@ -176,12 +179,12 @@ def _suggest_name(root: Path) -> str:
     return re.sub(r"[^\w.-]+", "-", name).strip(".-")[:_ADOPTED_NAME_CHARACTERS_MAX] or "workspace"
 
 
-def _number(name: str) -> Iterator[str]:
+def _list_numbered_names(name: str) -> Iterator[str]:
     return chain([name], (f"{name}-{number}" for number in count(2)))
 
 
 def rename_project(folder: Path, old: str, new: str) -> None:
-    """Give the workspaces of the project `old` to `new`. The name decides which API keys see them."""
+    """Move the workspaces of the project `old` to `new`. The project determines which API keys can access them."""
     with change_registry(folder):
         for record in list_workspaces(folder).workspaces:
             if record.project == old:

@@ -1,4 +1,4 @@
-"""What a session may still do: its state, its globs and its read set, checked at each read and write through Cortex."""
+"""Checks of a session's state, globs and read set, applied to each read and write through Cortex."""
 
 import re
 from collections.abc import Sequence
@@ -13,15 +13,15 @@ from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Invalid, OutOfScope, SessionExpired
 
-# Globs become regular expressions, whose time grows with this power of a path's length.
+# Globs become regular expressions, whose matching time grows as the path length to the power of this number.
 _WILDCARDS_MAX = 5
 
 
 @lru_cache(64)
 def compile_globs(*globs: str) -> GitIgnoreSpec:
-    """Globs in the syntax of `.gitignore`. Raises Invalid."""
+    """Compile globs in the syntax of `.gitignore`. Raises Invalid."""
     if any(glob.replace("**", "*").count("*") > _WILDCARDS_MAX for glob in globs):
-        raise Invalid(f"a glob has more than {_WILDCARDS_MAX} wildcards", "give several simpler ones")
+        raise Invalid(f"a glob has more than {_WILDCARDS_MAX} wildcards", "use several simpler globs")
     try:
         return GitIgnoreSpec.from_lines(glob[1:] if glob.startswith("./") else glob for glob in globs)
     except (ValueError, re.error) as error:
@@ -29,12 +29,12 @@ def compile_globs(*globs: str) -> GitIgnoreSpec:
 
 
 def may_write(session: CodeSession, path: str) -> bool:
-    """Whether the write globs cover a path."""
+    """Check whether the session's write globs cover a path."""
     return not session.write or compile_globs(*session.write).match_file(path)
 
 
 def may_read(session: CodeSession, path: str) -> bool:
-    """Whether the read globs cover a path, or write globs that were given."""
+    """Check whether the session's read globs, or its explicit write globs, cover a path."""
     return not session.read or any(compile_globs(*globs).match_file(path) for globs in (session.read, session.write))
 
 
@@ -55,7 +55,7 @@ def require_running(session: CodeSession) -> None:
 
 
 def guard_read(workspace: Workspace, tree: Tree, paths: Sequence[str]) -> None:
-    """Refuse a read outside the globs of a tree's session, and add the others to its read set."""
+    """Refuse reads outside the globs of a tree's session, and add the allowed paths to its read set."""
     session = session_rows.find_by_tree(workspace.work_db, tree)
     if session is None or session.ended_at:
         return

@@ -1,4 +1,4 @@
-"""The SQL of the work file's tables of sessions."""
+"""SQL for the session tables of the workspace database."""
 
 import json
 from collections.abc import Collection, Iterable
@@ -23,23 +23,23 @@ _RECENT_VERSIONS_MAX = 5_000
 
 
 def find_session(db: Tx, name: str) -> CodeSession | None:
-    """The session with this name, or else with this id."""
-    found = _select(db, "name = :name", name=name) or _select(db, "id = :name", name=name)
-    return found[0] if found else None
+    """Return the session with this name, or else with this id."""
+    sessions = _select(db, "name = :name", name=name) or _select(db, "id = :name", name=name)
+    return sessions[0] if sessions else None
 
 
 def read_again(db: Tx, session: CodeSession) -> CodeSession:
-    """A session as it is now."""
+    """Reload a session from the database."""
     return next(iter(_select(db, "id = :id", id=session.id)), session)
 
 
 def find_by_folder(db: Tx, folder: str) -> CodeSession | None:
-    """The latest session in a worktree, open or not."""
+    """Return the latest session in a worktree, whether open or ended."""
     return next(iter(_select(db, "folder = :folder", 1, folder=folder)), None)
 
 
 def find_by_tree(db: Tx, tree: Tree) -> CodeSession | None:
-    """The session that governs a tree. An adopted worktree is free again when its session ends."""
+    """Return the session that a tree belongs to. An adopted worktree is released when its session ends."""
     if isinstance(tree, VirtualTree):
         return next(iter(_select(db, "tree = :tree", tree=tree.row.id)), None)
     session = find_by_folder(db, str(tree.root)) if tree.root else None
@@ -47,23 +47,22 @@ def find_by_tree(db: Tx, tree: Tree) -> CodeSession | None:
 
 
 def list_sessions(db: Tx, state: str, limit: int = -1, offset: int = 0, agent: str | None = None) -> list[CodeSession]:
-    """The sessions in a state, which may also be `open`, `ended` or `all`; the newest first."""
+    """Return the sessions in a state, newest first. The state may also be `open`, `ended` or `all`."""
     return _select(db, f"{_HAS_STATE} AND agent = coalesce(:agent, agent)", limit, offset, state=state, agent=agent)
 
 
 def count_sessions(db: Tx, state: str) -> int:
-    """How many sessions `list_sessions` has."""
     return int(db.execute(f"SELECT count(*) FROM session WHERE {_HAS_STATE}", {"state": state, "now": times.now()}).get)
 
 
 def list_following_folders(db: Tx, target: str) -> list[CodeSession]:
-    """The running sessions with a folder that follow a target."""
+    """Return the running `read_committed` sessions that have a folder and this target."""
     condition = "folder NOT NULL AND isolation = 'read_committed' AND ended_at IS NULL AND expires_at > :now"
     return _select(db, f"{condition} AND target = :target", target=target)
 
 
 def list_virtual_writers(db: Tx, paths: Collection[str] | None, limit: int) -> list[CodeSession]:
-    """The running virtual sessions that last wrote one of these paths, or any path."""
+    """Return the running virtual sessions that most recently wrote one of these paths, or any path if None."""
     written = "version.id > (SELECT max(id) FROM version) - :recent"
     if paths is not None:
         written = "path IN (SELECT value FROM json_each(:paths))"
@@ -75,18 +74,17 @@ def list_virtual_writers(db: Tx, paths: Collection[str] | None, limit: int) -> l
 
 
 def read_next_id(db: Tx) -> int:
-    """The id that the next session will get."""
+    """Return the id that the next session will get."""
     return integer(db, "SELECT coalesce(max(seq), 0) + 1 FROM sqlite_sequence WHERE name = 'session'")
 
 
 def insert_session(tx: Tx, session: CodeSession, tree: int | None = None) -> CodeSession:
-    """Add a session and give it its id."""
+    """Insert a session and return it with its id."""
     values = asdict(session) | {"write": json.dumps(session.write), "read": json.dumps(session.read), "tree": tree}
     return replace(session, id=tx.execute(_INSERT, values).get)
 
 
 def update_session(tx: Tx, session: CodeSession, **columns: str | None) -> CodeSession:
-    """Set some columns."""
     assignments = ", ".join(f"{name} = ?" for name in columns)
     tx.execute(f"UPDATE session SET {assignments} WHERE id = ?", (*columns.values(), session.id))
     return read_again(tx, session)
@@ -98,7 +96,7 @@ def delete_session(tx: Tx, session: CodeSession) -> None:
 
 
 def retire_name(tx: Tx, session: CodeSession) -> None:
-    """Free the name of an ended session. No chosen name has a dot, so the new one is free."""
+    """Free an ended session's name by appending `.ID`. This cannot clash, since chosen names have no dots."""
     names = f"{session.name}.{session.id}", session.name
     tx.execute("UPDATE session SET name = ? WHERE name = ?", names)
     if session.kind == "virtual":
@@ -107,21 +105,21 @@ def retire_name(tx: Tx, session: CodeSession) -> None:
 
 
 def list_reads(db: Tx, session: CodeSession) -> dict[str, bool]:
-    """The paths that a session read, each with whether an update has changed it since."""
-    found = db.execute("SELECT path, outdated FROM session_read WHERE session = ?", (session.id,))
-    return {path: bool(outdated) for path, outdated in found}
+    """Map each path that a session read to whether an update has changed it since."""
+    rows = db.execute("SELECT path, outdated FROM session_read WHERE session = ?", (session.id,))
+    return {path: bool(outdated) for path, outdated in rows}
 
 
 def save_reads(tx: Tx, session: CodeSession, paths: Iterable[str], *, outdated: bool) -> None:
-    """Add paths to the read set, or change their mark."""
+    """Add paths to the read set, or update their `outdated` flag."""
     values = [(session.id, path, outdated) for path in paths]
     tx.executemany("INSERT OR REPLACE INTO session_read VALUES (?, ?, ?)", values)
 
 
 def list_resolutions(db: Tx, session: CodeSession) -> list[ConflictResolution]:
-    """The decisions that wait for the next merge."""
-    found = db.execute("SELECT * FROM session_resolution WHERE session = ?", (session.id,))
-    return [ConflictResolution(*row[1:]) for row in found]
+    """Return the stored decisions for the next merge."""
+    rows = db.execute("SELECT * FROM session_resolution WHERE session = ?", (session.id,))
+    return [ConflictResolution(*row[1:]) for row in rows]
 
 
 def save_resolution(tx: Tx, session: CodeSession, resolution: ConflictResolution) -> None:
@@ -137,20 +135,19 @@ def clear_merge_state(tx: Tx, session: CodeSession) -> None:
 
 
 def list_merges(db: Tx, session: CodeSession) -> list[SessionMergeRecord]:
-    """The merges of a session, the oldest first."""
-    found = db.execute("SELECT record FROM session_merge WHERE session = ? ORDER BY id", (session.id,))
-    return [msgspec.json.decode(record, type=SessionMergeRecord) for (record,) in found]
+    """Return the merges of a session, oldest first."""
+    rows = db.execute("SELECT record FROM session_merge WHERE session = ? ORDER BY id", (session.id,))
+    return [msgspec.json.decode(record, type=SessionMergeRecord) for (record,) in rows]
 
 
 def insert_merge(tx: Tx, session: CodeSession, record: SessionMergeRecord) -> None:
-    """Record a merge."""
     tx.execute("INSERT INTO session_merge VALUES (NULL, ?, ?)", (session.id, msgspec.json.encode(record)))
 
 
 def _select(db: Tx, condition: str, limit: int = -1, offset: int = 0, **values: Any) -> list[CodeSession]:
-    found = db.execute(
+    rows = db.execute(
         f"SELECT {_COLUMNS} FROM session WHERE {condition} ORDER BY id DESC LIMIT :limit OFFSET :offset",
         {"now": times.now(), "limit": limit, "offset": offset, **values},
     )
-    named = (dict(zip(_FIELDS, row, strict=True)) for row in found)
+    named = (dict(zip(_FIELDS, row, strict=True)) for row in rows)
     return [CodeSession(**row | {name: json.loads(row[name]) for name in ("write", "read")}) for row in named]

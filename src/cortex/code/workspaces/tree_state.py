@@ -1,4 +1,4 @@
-"""Refreshing a tree on disk together with what the index file remembers of it."""
+"""Refreshing a tree on disk together with its saved state in the index database."""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -28,8 +28,8 @@ def refresh_tree(
 ) -> None:
     """Bring a tree up to date with its folder.
 
-    Changes are announced before they are recorded, so a crash repeats an announcement and never drops one. The
-    caller holds the scan lock, which lets processes announce them in the order in which they happened.
+    Changes are announced before they are recorded, so a crash may repeat an announcement but never drops one. The
+    caller must hold the scan lock, so that processes announce changes in the order in which they happened.
     """
 
     def record(changes: Sequence[SeenChange]) -> None:
@@ -52,7 +52,7 @@ def refresh_tree(
 
 
 def _load(db: Tx, trees: OpenTrees, tree: DiskTree, row: TreeRow | None) -> None:
-    """Take over what any process last saw. A folder that was never seen starts as its HEAD."""
+    """Load the state that any process last saved. A folder without saved state starts from its HEAD."""
     tree.suspect()
     if row is not None:
         with suppress(Unavailable):  # git has pruned the base, or is gone

@@ -1,4 +1,4 @@
-"""Checking the two files of a workspace."""
+"""Integrity checks for a workspace's database and index."""
 
 import apsw
 
@@ -15,7 +15,7 @@ _PROGRESS_BLOBS = 500
 
 
 def check_work_file(db: Tx, progress: Progress) -> tuple[int, list[str]]:
-    """How many contents a work file keeps, and what is damaged in it."""
+    """Return the number of contents in a workspace database, and the problems found in it."""
     try:
         problems, blobs = _check_structure(db), work_file.list_contents(db)
     except (apsw.CorruptError, apsw.NotADBError, apsw.SQLError) as error:
@@ -31,7 +31,7 @@ def check_work_file(db: Tx, progress: Progress) -> tuple[int, list[str]]:
 
 
 def check_index(db: Tx, progress: Progress) -> list[str]:
-    """What is damaged in an index: its structure, a blob's units or form, or the way from a name to its blob."""
+    """Return the problems in an index: in its structure, a blob's parsed data, or the lookup of blobs by name."""
     try:
         with db:
             blobs = list(db.execute("SELECT id FROM blob WHERE language NOT NULL AND skip_reason IS NULL"))
@@ -42,7 +42,7 @@ def check_index(db: Tx, progress: Progress) -> list[str]:
                 blob_rows.read_units(db, blob)
                 blob_rows.read_form(db, blob)
                 if blob not in named:
-                    return [f"{db.filename} has lost the names of a file"]
+                    return [f"{db.filename} is missing the name index entry of a file"]
         return _check_structure(db)
     except Corrupt as error:
         return [error.message]
@@ -52,5 +52,7 @@ def check_index(db: Tx, progress: Progress) -> list[str]:
 
 def _check_structure(db: Tx) -> list[str]:
     findings = [text for (text,) in db.execute(f"PRAGMA integrity_check({FINDINGS_MAX})") if text != "ok"]
-    findings += sorted({f"a row of {table} refers to nothing" for table, *_ in db.execute("PRAGMA foreign_key_check")})
+    findings += sorted(
+        {f"a row of {table} refers to a missing row" for table, *_ in db.execute("PRAGMA foreign_key_check")}
+    )
     return [f"{db.filename}: {text}" for text in findings]

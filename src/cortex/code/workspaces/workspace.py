@@ -1,4 +1,4 @@
-"""An open workspace: its two files, its trees and their views. One job uses it at a time."""
+"""An open workspace: its two databases, its trees and their indexed views. One job uses it at a time."""
 
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -38,20 +38,20 @@ from cortex.errors import NotFound
 
 T = TypeVar("T")
 
-# Is given each batch of changes on disk at least once, inside a transaction of the work file. For a worktree that is
-# seen for the first time, those are its differences from HEAD. A listener must not refresh a tree.
+# A listener receives each batch of changes on disk at least once, inside a transaction of the workspace database. For a
+# new worktree, the changes are its differences from HEAD. A listener must not refresh a tree.
 ChangeListener: TypeAlias = Callable[["Workspace", DiskTree, Sequence[SeenChange]], None]
 
-# How often a question is asked again when files or the index change under it.
+# The number of times to retry a query if files or the index change while it runs.
 RETRIES_MAX = 3
-# How many trees keep their resolver and other caches.
+# The number of trees that keep their resolver and other caches.
 WARM_TREES_MAX = 4
-# How long after a batch of vectors the embedder is taken to be still at work.
+# The embedder is assumed to be still running for this long after a batch of vectors.
 _EMBEDDING_SECONDS = 30
 
 
 class Workspace(Resident):
-    """`work_db` is the connection to the work file, `index.db` that to the index."""
+    """An open workspace. `work_db` is the connection to the workspace database, and `index.db` to the index."""
 
     def __init__(
         self, record: WorkspaceRecord, settings: CodeSettings, *, watch: bool, listeners: Sequence[ChangeListener] = ()
@@ -60,7 +60,7 @@ class Workspace(Resident):
         self.settings = settings
         self.folder = settings.folder / record.id
         self.listeners = listeners
-        # Whether the caller of the current job may read secrets files and ignored files.
+        # True if the caller of the current job may read secrets files and ignored files.
         self.may_read_secrets = True
         with ExitStack() as on_failure:
             self.work_db = work_file.open_work_file(self.folder / work_file.WORK_FILE_NAME)
@@ -68,10 +68,10 @@ class Workspace(Resident):
             self.index = IndexFile(self.folder)
             on_failure.pop_all()
         self.indexer = BlobIndexer(self.index, settings.file_kb << 10)
-        read_kept = partial(work_file.read_content, self.work_db)
-        self.trees = OpenTrees(Path(record.root), settings.folder, read_kept, watch=watch)
+        read_stored = partial(work_file.read_content, self.work_db)
+        self.trees = OpenTrees(Path(record.root), settings.folder, read_stored, watch=watch)
         self.store = TreeStore(self.work_db, self.trees, settings.versions_mb)
-        # The folders that were compared with their versions once. From then on, their changes are enough.
+        # The folders that were already compared in full with their versions. After that, recording changes is enough.
         self._recorded: WeakSet[DiskTree] = WeakSet()
         # The most recently used is last.
         self._views: dict[Tree, IndexedTree] = {}
@@ -81,7 +81,7 @@ class Workspace(Resident):
         self._embedding_until = float("-inf")
 
     def is_outdated(self, record: WorkspaceRecord) -> bool:
-        """Whether it must be opened again: it was renamed, moved or restored, or became a repository."""
+        """Check whether the workspace must be reopened: it was renamed, moved or restored, or became a repository."""
         return (
             (record.name, record.root) != (self.record.name, self.record.root)
             or self._identify_work_file() != self._work_identity
@@ -90,7 +90,7 @@ class Workspace(Resident):
 
     @contextmanager
     def serve_job(self, record: WorkspaceRecord, settings: CodeSettings) -> Iterator[None]:
-        """Surrounds each job. Trees stay open until the outermost one ends."""
+        """Prepare for a job and clean up after it. Trees stay open until the outermost job ends."""
         self.record, self.settings = record, settings
         self.store.budget.megabytes = settings.versions_mb
         if not self._jobs:
@@ -105,19 +105,19 @@ class Workspace(Resident):
                 self._release_surplus()
 
     def check_index(self) -> None:
-        """Drop the views if the index was emptied or collected, or the size cap changed."""
+        """Drop the views if the index was reset or garbage-collected, or the file size limit changed."""
         if not self.index.check() or self.indexer.source_bytes_max != self.settings.file_kb << 10:
             self.indexer.source_bytes_max = self.settings.file_kb << 10
             self._views.clear()
 
-    def retry(self, question: Callable[[], T]) -> T:
-        """Run a question that changes nothing but the index, and rebuild the index if it turns out to be damaged."""
+    def retry(self, query: Callable[[], T]) -> T:
+        """Run a query that changes only the index. Retry if files change, and rebuild the index if it is damaged."""
         was_rebuilt = False
         for _ in range(RETRIES_MAX):
             try:
-                answer = question()
+                result = query()
                 if self.index.is_current():
-                    return answer
+                    return result
             except ChangedMeanwhile:
                 pass
             except DAMAGE:
@@ -127,14 +127,14 @@ class Workspace(Resident):
                     self.index.reset()
                     was_rebuilt = True
             self.check_index()
-        return question()
+        return query()
 
     def worktrees(self) -> list[Worktree]:
-        """The folders of the workspace, the main one first."""
+        """Return the worktrees of the workspace, the main one first."""
         return self.trees.list_worktrees(sorted(row.root for row in tree_rows.list_trees(self.index.db)))
 
     def tree(self, name: str | None = None, start: Path | None = None) -> Tree:
-        """A virtual tree, session, worktree or revision by name; else the worktree at `start`, or the main one."""
+        """Open a virtual tree, session, worktree or revision by name, or else the one at `start` (default: main)."""
         start = start or self.trees.root
         if name is None:
             return self.trees.open_root(start)
@@ -145,7 +145,7 @@ class Workspace(Resident):
         return self.trees.open_named(name, self.worktrees(), start)
 
     def refresh(self, tree: Tree, progress: Progress = silent) -> None:
-        """Learn what changed in a tree, without parsing anything."""
+        """Detect the changes in a tree, without parsing anything."""
         if isinstance(tree, DiskTree):
             with recovery.lock_folders(self.folder, self.work_db, progress):
                 refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
@@ -158,7 +158,7 @@ class Workspace(Resident):
             self.store.refresh(tree)
 
     def view(self, tree: Tree, progress: Progress = silent, deadline: float | None = None) -> IndexedTree:
-        """Refresh and index a tree. Past the deadline, a `time.monotonic()`, the view says that it is partial."""
+        """Refresh and index a tree. If the `time.monotonic()` deadline passes, the view is marked as partial."""
         sibling = None if tree in self._views else next(reversed(self._views.values()), None)
         view = self._views.pop(tree) if tree in self._views else IndexedTree(self.record.name, tree, self.indexer)
         self._views[tree] = view
@@ -170,7 +170,7 @@ class Workspace(Resident):
         return view
 
     def siblings(self, tree: Tree, progress: Progress = silent) -> Iterator[Tree]:
-        """The other worktrees, refreshed, the most recently active first. Each stays open until the next is taken."""
+        """Yield the other worktrees, refreshed, most recently active first. Each is valid until the next one."""
         seen_at = {row.root: row.seen_at for row in tree_rows.list_trees(self.index.db)}
         others = [worktree for worktree in self.worktrees() if worktree.root != str(tree.root)]
         others.sort(key=lambda other: -max(seen_at.get(other.root, 0), self.trees.read_git_activity(other)))
@@ -184,11 +184,11 @@ class Workspace(Resident):
             self._prune_views()
 
     def changes(self, tree: Tree, against: Tree | None = None) -> list[PathChange]:
-        """What a refreshed tree changed against another; by default against its HEAD."""
+        """Return a refreshed tree's changes from another tree, by default from its HEAD."""
         return compare_trees(against or self.trees.open_commit(tree.head.commit), tree)
 
     def merge_base(self, tree: Tree, other: Tree) -> Tree | None:
-        """The last commit that two refreshed trees share."""
+        """Open the last commit that two refreshed trees share, or return None."""
         ours, theirs = tree.head.commit, other.head.commit
         if not (self.trees.git and ours and theirs):
             return None
@@ -196,23 +196,23 @@ class Workspace(Resident):
         return self.trees.open_commit(base) if base else None
 
     def units_of(self, tree: Tree, path: str, blob: str) -> list[Unit]:
-        """The units of a current or earlier blob of a path; none if it is no source or its content is gone."""
+        """Return the symbols of a current or earlier blob, or nothing if it is not source code or is gone."""
         row = self.index_blob(tree, path, blob)
         return blob_rows.read_units(self.index.db, row) if row else []
 
     def form_of(self, tree: Tree, path: str, blob: str) -> bytes:
-        """Like `units_of`, the intermediate form."""
+        """Return the intermediate representation of a current or earlier blob, or empty bytes if there is none."""
         row = self.index_blob(tree, path, blob)
         return blob_rows.read_form(self.index.db, row) if row else b""
 
     def index_blob(self, tree: Tree, path: str, blob: str) -> int | None:
-        """The row id of a current or earlier blob of a path, parsed now if need be; None if it cannot be parsed."""
+        """Return the row id of a current or earlier blob, parsing it if needed, or None if it cannot be parsed."""
 
         def read(path: str) -> bytes:
             is_current = path in tree.files and tree.files[path].blob == blob
             content = tree.read(path) if is_current else tree.read_blob(blob)
             if content is None:
-                raise NotFound(f"the content {blob} of {path} is not kept")
+                raise NotFound(f"the content {blob} of {path} is not stored")
             return content
 
         key = make_key(path, FileEntry(blob))
@@ -231,11 +231,11 @@ class Workspace(Resident):
         return any(True for _ in self._chores)
 
     def make_room_for_embedder(self) -> None:
-        """Free caches and parsers when a long run of embedding begins, and warm nothing up while it lasts."""
+        """Free caches and parsers when a long embedding run begins, and suspend cache warming while it lasts."""
         if time.monotonic() > self._embedding_until:
             self.trim()
             PARSERS.close()
-        process_memory.trim()  # also what searches have left since
+        process_memory.trim()  # also release memory that searches have freed since then
         self._embedding_until = time.monotonic() + _EMBEDDING_SECONDS
 
     def trim(self) -> None:
@@ -266,7 +266,7 @@ class Workspace(Resident):
         self.work_db.close(force=True)
 
     def _identify_work_file(self) -> object:
-        """A restore overwrites the file in place, which changes its schema version and not its inode."""
+        """Identify the database by inode and schema version, since a restore overwrites it in place."""
         return identify_file(self.folder / work_file.WORK_FILE_NAME), self.work_db.pragma("schema_version")
 
     def _announce(self, tree: DiskTree, changes: Sequence[SeenChange]) -> None:
@@ -293,7 +293,7 @@ class Workspace(Resident):
             view.drop_caches()
 
     def _do_chores(self) -> Iterator[None]:
-        """Background work in short steps. Any job starts it over."""
+        """Do background work in short steps. Any job restarts it from the beginning."""
         for view in self._views.values():
             yield from background.finish_indexing(view)
         if time.monotonic() < self._embedding_until:
@@ -302,5 +302,5 @@ class Workspace(Resident):
         if garbage.is_collection_due(self.index, int(time.time())):
             yield from background.collect_garbage(self.index, self.trees, int(time.time()))
         if self._views and self.index.is_current():
-            with suppress(ChangedMeanwhile):  # the next question starts with a new resolver anyway
+            with suppress(ChangedMeanwhile):  # the next query starts with a new resolver anyway
                 yield from background.warm_resolver(next(reversed(self._views.values())))

@@ -6,12 +6,12 @@ from typing import NamedTuple
 from cortex.code.trees.tree import Tree
 from cortex.db.connect import Tx
 
-# The cause of the versions by which a session takes in its target's changes. Globs and locks do not apply to them.
+# The cause recorded for versions that a session receives from its target. Globs and locks do not apply to them.
 FOLLOW_CAUSE = "follow"
 
 
 class FileWrite(NamedTuple):
-    """A file's new content; None deletes it. Without a mode it keeps its own. Version 0 requires a new file."""
+    """A file's new content, or None to delete it. `mode` defaults to the old one; version 0 requires a new file."""
 
     path: str
     content: bytes | None
@@ -21,7 +21,7 @@ class FileWrite(NamedTuple):
 
 
 class WriteBatch(NamedTuple):
-    """Files that change together or not at all. `cause` is the word that their history shows."""
+    """Files that change together or not at all. `cause` is the label shown in their history."""
 
     files: Sequence[FileWrite]
     author: str

@@ -1,4 +1,4 @@
-"""Changing files in a folder and rows in the work file, all or nothing."""
+"""Atomic changes to files in a folder together with rows in the workspace database."""
 
 import secrets
 from collections.abc import Callable, Mapping, Sequence
@@ -25,10 +25,10 @@ def write_files(
     record: Callable[[Tx], object] = lambda _tx: None,
     permissions: Mapping[str, int] | None = None,
 ) -> None:
-    """Apply changes to the folder `root`, which is made if need be. Raises SyncConflict unless each `old` is there.
+    """Apply changes to the folder `root`, creating it if needed. Raises SyncConflict unless each `old` matches.
 
-    `record` runs before any file changes, in the transaction whose commit makes the write count. It may refuse the
-    write by raising. Neither it nor `read_blob` may refresh a tree. A file keeps its permissions unless they are given.
+    `record` runs before any file changes, in the transaction that commits the write, and may refuse it by raising.
+    Neither `record` nor `read_blob` may refresh a tree. A file keeps its permissions unless `permissions` lists it.
     """
     assert not workspace.work_db.in_transaction, "the write has to end with a commit"
     root = real_path(root)
@@ -46,7 +46,7 @@ def write_files(
                 write.apply()
                 recovery.mark_committed(tx, write)
         except OSError as error:
-            raise Unavailable(f"{root} cannot be written ({error})", "nothing was changed") from None
+            raise Unavailable(f"cannot write to {root}: {error}", "nothing was changed") from None
         finally:
             recovery.settle_journal(workspace.folder, workspace.work_db)
     if isinstance(tree := workspace.trees.by_key.get(root), DiskTree):

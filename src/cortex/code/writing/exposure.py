@@ -1,4 +1,4 @@
-"""Refusing a change of `.gitignore` that would show an ignored file to a caller who may not read it."""
+"""The check against `.gitignore` changes that would expose an ignored file to a caller who may not read it."""
 
 import os
 from collections.abc import Iterator, Mapping
@@ -13,7 +13,10 @@ _RULES_NAME = ".gitignore"
 
 
 def refuse_exposure(tree: DiskTree, written: Mapping[str, bytes]) -> None:
-    """`written` has the new content of each changed path, and is empty for one that is deleted or becomes a link."""
+    """Raise Forbidden if a write would expose an ignored file.
+
+    `written` maps each changed path to its new content, which is empty if the file is deleted or becomes a link.
+    """
     new_rules = {paths.parent(path): text for path, text in written.items() if Path(path).name.lower() == _RULES_NAME}
     for folder, text in new_rules.items():
         is_harmless = _only_ignores_more(_read_rules(tree.root / folder), text)
@@ -23,13 +26,13 @@ def refuse_exposure(tree: DiskTree, written: Mapping[str, bytes]) -> None:
 
 
 def _read_rules(folder: Path) -> bytes:
-    """Git does not follow a `.gitignore` that is a link."""
+    """Read a folder's `.gitignore`. Like git, ignore it if it is a link."""
     file = folder / _RULES_NAME
     return file.read_bytes() if file.is_file() and not file.is_symlink() else b""
 
 
 def _only_ignores_more(old: bytes, new: bytes) -> bool:
-    """Whether the old lines remain in their order, and no added line is an exception."""
+    """Check whether the old lines remain in order, and no added line is a negation."""
     remaining = old.removesuffix(b"\n").split(b"\n") if old else []
     for line in new.split(b"\n"):
         if remaining and line == remaining[0]:
@@ -40,7 +43,7 @@ def _only_ignores_more(old: bytes, new: bytes) -> bool:
 
 
 def _list_exposed(tree: DiskTree, top: str, new_rules: Mapping[str, bytes]) -> Iterator[str]:
-    """The ignored files below `top` that the new rules do not ignore. Git's global rules are not counted on."""
+    """Yield the ignored files below `top` that the new rules would expose, disregarding git's global rules."""
     from cortex.importers.sources import ignore_rules  # loads the importers, which most writes do not need
 
     def read_folder(folder: str) -> list[ignore_rules.IgnoreFile]:

@@ -1,4 +1,4 @@
-"""Refusing the writes through Cortex that a lock forbids."""
+"""Enforcement of locks on writes through Cortex."""
 
 from cortex.code.locks import leases
 from cortex.code.locks.leases import LockHolder, LockTarget
@@ -11,30 +11,30 @@ from cortex.code.writing.batch import FOLLOW_CAUSE, FileWrite, WriteBatch
 
 
 def check_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
-    """Raise LockConflict unless the batch carries the token of each lock that it touches, and none that has ended.
+    """Raise LockConflict unless the batch has the token of each lock that it touches, and no expired token.
 
-    A flush or merge carries the tokens of the locks that were taken in its source.
+    A flush or merge implicitly has the tokens of the locks that were taken in its source.
     """
-    if batch.cause == FOLLOW_CAUSE:  # a session only takes in what was written elsewhere
+    if batch.cause == FOLLOW_CAUSE:  # the session only receives changes that were written elsewhere
         return
-    held = leases.list_leases(workspace.work_db)
+    active_leases = leases.list_leases(workspace.work_db)
     for token in batch.lock_tokens:
-        leases.get_own_lease(held, token, batch.author)
+        leases.get_own_lease(active_leases, token, batch.author)
     files = {file.path: file for file in batch.files}
     touched = {*files, *(folder for path in files for folder in paths.ancestors(path))}
-    for lease in held:
+    for lease in active_leases:
         is_carried = lease.token in batch.lock_tokens or (batch.source and batch.source.id == lease.holder.tree_id)
         path, unit = lease.target
         if is_carried or path not in touched:
             continue
         if not unit or path not in files or _changes_unit(workspace, tree, files[path], lease.target):
             is_own = lease.holder == LockHolder(batch.author, tree.id)
-            hint = f"if it is yours, give the lock token {lease.token}" if is_own else "wait, or work elsewhere"
+            hint = f"if it is yours, pass the lock token {lease.token}" if is_own else "wait, or work elsewhere"
             raise lease.make_conflict(hint)
 
 
 def _changes_unit(workspace: Workspace, tree: Tree, file: FileWrite, target: LockTarget) -> bool:
-    """A version that cannot be parsed counts as changing all units."""
+    """Check whether a write changes the locked symbol. A version that cannot be parsed changes all symbols."""
     old = new = None
     if entry := tree.files.get(file.path):
         old = workspace.units_of(tree, file.path, entry.blob)
@@ -45,6 +45,6 @@ def _changes_unit(workspace: Workspace, tree: Tree, file: FileWrite, target: Loc
 
 
 def _hash_units(units: list[Unit], target: LockTarget) -> list[tuple[str, str]]:
-    """Members are compared too, since in Go or Rust they stand outside their type."""
+    """Return the body hashes of a symbol and its members, which in Go or Rust are defined outside their type."""
     inside = (unit for unit in units if target.contains(LockTarget(target.path, unit.qualified_name)))
     return sorted((unit.qualified_name, unit.body_hash) for unit in inside)

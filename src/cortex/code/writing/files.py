@@ -1,4 +1,4 @@
-"""The one way in which Cortex changes files, on disk or in a virtual tree."""
+"""The single entry point for changing files, on disk or in a virtual tree."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -30,9 +30,9 @@ from cortex.code.writing.lock_moves import move_locks
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, OutOfScope, Sensitive, TooLarge, Unavailable, VersionConflict
 
-# These merge a secrets file that git tracks like any other file, and stop if both sides changed it.
+# For these causes, a secrets file that git tracks is merged like any other, and conflicts if both sides changed it.
 _MERGING_CAUSES = {"merge", "flush", "follow"}
-_UNKEPT_HINT = "change it with an editor or the shell, or move it away first"
+_UNSAVED_HINT = "change it with an editor or the shell, or move it away first"
 
 
 class _Step(NamedTuple):
@@ -46,9 +46,9 @@ class _Step(NamedTuple):
 
 
 def write_files(workspace: Workspace, tree: Tree, batch: WriteBatch) -> list[FileVersion]:
-    """Change files, and return the version that each has now. What is overwritten is kept first.
+    """Change files, and return the new version of each. Overwritten content is saved first.
 
-    A write to a virtual tree joins the caller's transaction. One to disk must not be inside a transaction.
+    A write to a virtual tree joins the caller's transaction. A write to disk must not be inside a transaction.
     """
     for file in batch.files:
         _check_file(file)
@@ -57,14 +57,14 @@ def write_files(workspace: Workspace, tree: Tree, batch: WriteBatch) -> list[Fil
             with hold_lock(workspace.folder / "write.lock"):
                 return _write_to_disk(workspace, tree, batch)
         except OSError as error:
-            raise Unavailable(f"{error.filename or tree.root} cannot be written ({error.strerror})") from None
+            raise Unavailable(f"cannot write to {error.filename or tree.root}: {error.strerror}") from None
     if not isinstance(tree, VirtualTree) or tree.row.kind != "virtual":
-        raise Forbidden(f"the tree {tree.name} is read-only", "`cortex workspace fork` makes a copy to write to")
+        raise Forbidden(f"the tree {tree.name} is read-only", "`cortex workspace fork` creates a writable copy")
     return _write_to_rows(workspace, tree, batch)
 
 
 def write_new_folder(workspace: Workspace, root: Path, files: Sequence[FileWrite]) -> None:
-    """Write files into an empty folder that is no tree of the workspace."""
+    """Write files into an empty folder that is not a tree of the workspace."""
     absent = [FileVersion(file.path, 0) for file in files]
     _run_journal(workspace, root, _plan_steps(workspace, WriteBatch(files, ""), absent), lambda _tx: None)
 
@@ -99,13 +99,13 @@ def _check_file(file: FileWrite) -> None:
 
 
 def _check_batch(workspace: Workspace, tree: Tree, batch: WriteBatch, replaced: Sequence[FileVersion]) -> None:
-    """Run the guards and compare what the writer expects."""
+    """Check the session, the locks, and the revision and versions that the writer expects."""
     check_write(workspace, tree, batch)
     if batch.expected_revision not in {None, tree.revision}:
         raise VersionConflict(f"{tree.name} has changed since revision {batch.expected_revision}", "read it again")
     for file, latest in zip(batch.files, replaced, strict=True):
         if file.expected_version == 0 and latest.blob:
-            raise VersionConflict(f"{file.path} exists already, at version {latest.version}", "update or delete it")
+            raise VersionConflict(f"{file.path} already exists, at version {latest.version}", "update or delete it")
         if file.expected_version and file.expected_version != latest.version:
             by = f" by {latest.author}" if latest.author else ""
             message = f"{file.path} is at version {latest.version}{by}, not {file.expected_version}"
@@ -120,7 +120,7 @@ def _check_folders(tree: Tree, files: Sequence[FileWrite]) -> None:
         after = (tree.files.keys() | added) - {file.path for file in files if file.content is None}
         parents = set(map(paths.parent, after))
         if both := after & parents.union(*map(paths.ancestors, parents)):
-            raise Conflict(f"{min(both)} cannot be both a file and a folder", "move or delete what is there")
+            raise Conflict(f"{min(both)} cannot be both a file and a folder", "move or delete the existing one")
 
 
 def _plan_steps(workspace: Workspace, batch: WriteBatch, replaced: Sequence[FileVersion]) -> list[_Step]:
@@ -162,7 +162,7 @@ def _write_to_rows(workspace: Workspace, tree: VirtualTree, batch: WriteBatch) -
         store.refresh(tree)
         steps = _plan_steps(workspace, batch, [store.read_latest(tree.row, file.path) for file in batch.files])
         if secret := next((step.new.path for step in steps if step.new.omitted), None):
-            raise Sensitive(f"{secret} is a secrets file, which Cortex never keeps", "write it on disk")
+            raise Sensitive(f"{secret} is a secrets file, which Cortex never stores", "write it on disk")
         written = _record_steps(workspace, tree, tree.row, batch, steps)
         work_file.count_revision(tx)
         store.budget.enforce()
@@ -177,11 +177,11 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
     workspace.refresh(tree)
     disk.check_destinations(workspace, tree.root, [PathChange(name, None, None) for name in names])
     row = recording.record_tree(store, tree)
-    if batch.cause != "flush":  # a flush conflicts with an ignored file until a caller who may read it resolves that
+    if batch.cause != "flush":  # a flush already reports an ignored file as a conflict
         _refuse_ignored(workspace, tree, row, batch.files)
     steps = _plan_steps(workspace, batch, recording.keep_current(store, tree, row, names))
-    _refuse_unkept(workspace, tree, batch, steps)
-    if not workspace.may_read_secrets and batch.cause != "follow":  # following copies what the target already has
+    _refuse_data_loss(workspace, tree, batch, steps)
+    if not workspace.may_read_secrets and batch.cause != "follow":  # following only copies the target's files
         refuse_exposure(tree, {new.path: b"" if new.mode == LINK else content or b"" for _, new, content in steps})
     if not store.budget.megabytes:
         steps = [step._replace(new=replace(step.new, omitted="budget")) if step.content else step for step in steps]
@@ -195,17 +195,17 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
 
 
 def _refuse_ignored(workspace: Workspace, tree: DiskTree, row: StoredTree, files: Sequence[FileWrite]) -> None:
-    """An ignored file that Cortex did not write cannot be read, so it is neither replaced nor copied into a version."""
+    """Refuse to replace an ignored file that Cortex did not write, since saving a version would make it readable."""
     deleted = {file.path.casefold() for file in files if file.content is None and file.path in tree.files}
     for path in (file.path for file in files if file.path not in tree.files and file.path.casefold() not in deleted):
         entry, _ = targets.read_file(tree.root, path, tree.algorithm)
         if entry and not workspace.store.read_latest(row, path).blob:
-            message = f"cannot replace {path}: it exists and is ignored, so its content is not kept"
-            raise VersionConflict(message, _UNKEPT_HINT)
+            message = f"cannot replace {path}: it exists and is ignored, so its content is not saved"
+            raise VersionConflict(message, _UNSAVED_HINT)
 
 
-def _refuse_unkept(workspace: Workspace, tree: DiskTree, batch: WriteBatch, steps: Sequence[_Step]) -> None:
-    """Refuse to destroy content that is not kept, not committed and not moved to another path."""
+def _refuse_data_loss(workspace: Workspace, tree: DiskTree, batch: WriteBatch, steps: Sequence[_Step]) -> None:
+    """Refuse to destroy content that is not saved, committed or moved to another path."""
     written, limit_bytes = {step.new.blob for step in steps}, workspace.store.budget.limit_bytes
     for file, (old, _, _) in zip(batch.files, steps, strict=True):
         omitted = old.omitted or ("budget" if 0 < limit_bytes < (old.size or 0) else None)
@@ -215,8 +215,8 @@ def _refuse_unkept(workspace: Workspace, tree: DiskTree, batch: WriteBatch, step
             committed = workspace.trees.open_commit(tree.head.commit)
             changed = {change.path for change in workspace.changes(tree, committed)}
             if old.path in changed or old.path not in committed.files:
-                message = f"cannot replace or delete {old.path}: its content is not kept ({OMISSION_TEXTS[omitted]})"
-                raise Conflict(f"{message}, and could not be restored", _UNKEPT_HINT)
+                message = f"cannot replace or delete {old.path}: its content is not saved ({OMISSION_TEXTS[omitted]})"
+                raise Conflict(f"{message}, and could not be restored", _UNSAVED_HINT)
 
 
 def _is_tracked(tree: DiskTree, path: str) -> bool:

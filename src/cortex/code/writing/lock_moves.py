@@ -14,9 +14,9 @@ from cortex.code.writing.batch import WriteBatch
 
 
 def move_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
-    """Call it in the transaction of a write, before the files change.
+    """Move the locks of renamed paths. Call this in the write's transaction, before the files change.
 
-    Only the main checkout counts: until a rename arrives there, other agents know the file by its old path.
+    Only renames in the main checkout count, because until then other agents know the file by its old path.
     """
     deleted = [file.path for file in batch.files if file.content is None]
     if not deleted or tree.root != workspace.trees.root:

@@ -1,4 +1,4 @@
-"""The gate against two additions that compete for one value, decorator, tag, route or position."""
+"""The check for two additions that compete for the same value, decorator, tag, route or position."""
 
 import re
 from collections import Counter, defaultdict
@@ -20,13 +20,13 @@ _VERSION_RANGE = re.compile(rb"\*|latest|workspace:.*|[\^~<>=! ]+v?\d.*|v?\d+\.[
 _COUNTER = re.compile(rb"(?i)version|schema|migration|revision|count|next|last|total|num_")
 _MIGRATION = re.compile(rb"(?i)(?:migrat|upgrade)\D*0*(\d+)")
 _DECORATOR_NAME = re.compile(rb"[\w.:]+")
-# Many declarations can have these with equal arguments.
+# These decorators may appear on many declarations with the same arguments.
 _REPEATABLE = re.compile(
     rb"(?i)(^|\.)(mark\.\w+|patch(\.object|\.dict)|mock\.patch|fixture|skip\w*|parametrize|given|settings|wraps"
     rb"|\w*cache|dataclass|define|cfg\w*|allow|warn|deny|derive|doc|inline|must_use|repr|should_panic|ignore"
     rb"|deprecated|obsolete|suppress\w*|test\w*|inlinedata|\w+source|throws|transactional|retention|target)$"
 )
-# Even without arguments, two of these exclude each other or run in the order of the file.
+# Even without arguments, two of these decorators either exclude each other or depend on their order in the file.
 _SINGULAR = re.compile(rb"(?i)(middleware|(before|after|teardown)_\w*request|primary|default|\bid|callback|_loader)$")
 _VERB = re.compile(rb"(?i)(?:^|[.:]|http)(get|post|put|patch|delete|head|options|websocket)(?:mapping)?$")
 _ANY_VERB = re.compile(rb"(?i)(route|requestmapping|path|\ball)$")
@@ -38,20 +38,23 @@ _CATCH_ALL = re.compile(rb"\*|:path\}|<path:|\.\.")
 
 
 def find_competing_additions(outlines: Three[Outline]) -> Iterator[Unmergeable]:
-    """For a file whose lines do not merge. Each refusal has a subject for one side's lines."""
+    """Yield refusals for additions that compete with each other. Call this for a file that cannot merge by lines.
+
+    The subject of each refusal identifies the lines of one side.
+    """
     ours, theirs = (_collect_claims(outlines, side) for side in (outlines.ours, outlines.theirs))
     for claim in sorted(ours.keys() & theirs.keys()):
         yield from _refuse_pair(ours[claim], theirs[claim], f"which share {quote_code(claim[1])}")
     routes = [list(_list_routes(outlines, side)) for side in (outlines.ours, outlines.theirs)]
     for (first, verbs, route), (second, other_verbs, other) in product(*routes):
         check_deadline()
-        if (not verbs or not other_verbs or verbs & other_verbs) and _can_match_alike(route, other):
+        if (not verbs or not other_verbs or verbs & other_verbs) and _can_routes_overlap(route, other):
             yield from _refuse_pair(first, second, "whose routes can match the same request")
     yield from _find_shifted_fields(outlines)
 
 
 def find_double_increments(outlines: Three[Outline]) -> Iterator[Unmergeable]:
-    """Both sides raised a counter to the same number, each for a change of its own."""
+    """Yield refusals if both sides raised a counter to the same number, each for a different change."""
     base, ours, theirs = outlines.map(
         lambda outline: {each.owner: read_literal(each.node) for each in outline.literals}
     )
@@ -60,7 +63,7 @@ def find_double_increments(outlines: Three[Outline]) -> Iterator[Unmergeable]:
     for path, value in ours.items() if all(own_lines) else ():
         is_raised = value.isdigit() and value == theirs.get(path) != base.get(path, value)
         if path and is_raised and _COUNTER.search(path[-1]):
-            reason = f"both sides set {quote_code(path[-1])} to {value.decode()}, each for a change of its own"
+            reason = f"both sides set {quote_code(path[-1])} to {value.decode()}, each for a different change"
             yield from (Unmergeable("duplicate", reason, lines[-1].strip() or path[-1]) for lines in own_lines)
 
 
@@ -76,7 +79,7 @@ def _pick_word(path: NamePath) -> bytes:
 
 
 def _list_own(outlines: Three[Outline], side: Outline, occurrences: list[Occurrence]) -> Iterator[Occurrence]:
-    """The occurrences in declarations that only this side has."""
+    """Yield the occurrences that are in declarations which only this side has."""
     other = outlines.theirs if side is outlines.ours else outlines.ours
     for each in occurrences:
         is_new = each.owner and each.owner not in outlines.base.declarations and each.owner not in other.declarations
@@ -85,9 +88,9 @@ def _list_own(outlines: Three[Outline], side: Outline, occurrences: list[Occurre
 
 
 def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
-    """What a side's new declarations claim in each scope, with the name of the claimant."""
+    """Map each (scope, value) that a side's new declarations use to the declaration that uses it."""
     base, claims = outlines.base, dict[tuple[NamePath, bytes], NamePath]()
-    # A value that the base gives to the same key, or to two siblings, does not tell things apart.
+    # Skip values that the base already uses for the same key or for two siblings, since they need not be unique.
     by_key = {(each.owner[-1:], read_literal(each.node)) for each in base.literals}
     by_scope = Counter((each.owner[:-1], read_literal(each.node)) for each in base.literals)
     for each in _list_own(outlines, side, side.literals):
@@ -105,7 +108,7 @@ def _collect_claims(outlines: Three[Outline], side: Outline) -> dict[tuple[NameP
 
 
 def _collect_names(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePath, bytes], NamePath]:
-    """The commands, flags and migration numbers that a side's new declarations claim."""
+    """Map the commands, flags and migration numbers that a side added to the declarations that define them."""
     base, claims = outlines.base, dict[tuple[NamePath, bytes], NamePath]()
     for each in _list_own(outlines, side, side.decorators):
         if command := _COMMAND.match(each.node.text):  # Without a name, click and Typer use the function's.
@@ -119,7 +122,7 @@ def _collect_names(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePa
 
 
 def _list_new_code(outlines: Three[Outline], side: Outline) -> Iterator[tuple[NamePath, bytes]]:
-    """The outermost declarations that only this side has, apart from tests."""
+    """Yield the outermost declarations that only this side has, except tests."""
     declared = [Occurrence(path, nodes[0]) for path, nodes in side.declarations.items()]
     for path, node in _list_own(outlines, side, declared):
         if outlines.base.find_scope(path) == path[:-1] and not any(map(_TEST.match, path)):
@@ -127,21 +130,21 @@ def _list_new_code(outlines: Three[Outline], side: Outline) -> Iterator[tuple[Na
 
 
 def _is_plain_quantity(literal: Occurrence, scope: NamePath, known: Counter[tuple[NamePath, bytes]]) -> bool:
-    """Whether it is a variable's small number that continues no series of its siblings."""
+    """Check whether a literal is a small number assigned to a variable, and not part of a series among its siblings."""
     value = read_literal(literal.node)
-    if not re.fullmatch(rb"\d\d?", value) or _is_code(literal) or literal.owner[:-1] != scope:
+    if not re.fullmatch(rb"\d\d?", value) or _is_constant_value(literal) or literal.owner[:-1] != scope:
         return False
     siblings = (other for owner, other in known if owner == scope and other.isdigit())
     return not any(len(other) == len(value) or int(other) + 1 == int(value) for other in siblings)
 
 
-def _is_code(literal: Occurrence) -> bool:
-    """Whether it is the value of a constant or an enum member."""
+def _is_constant_value(literal: Occurrence) -> bool:
+    """Check whether a literal is the value of a constant or an enum member."""
     return literal.owner[-1][:1].isupper() or any(each.kind in ENUM_BODIES for each in literal.node.list_ancestors())
 
 
 def _is_field_of_new_type(each: Occurrence, scope: NamePath) -> bool:
-    """Two new types may each have a member with the same tag or annotation."""
+    """Check whether this is on a member of a new type. Two new types may use the same tag or annotation."""
     return len(each.owner) > len(scope) + 1
 
 
@@ -151,7 +154,7 @@ def _list_values(literal: Occurrence, value: bytes) -> list[bytes]:
         return [b'%s:"%s"' % tag for tag in _TAG.findall(node.text) if tag[1] != b"-" and _is_naming_tag(tag[0])]
     if node.language in DATA_LANGUAGES and (_VERSION_RANGE.fullmatch(value) or b"dependenc" in b"".join(literal.owner)):
         return []
-    return [value] if value and (_is_code(literal) or value not in {b"0", b"1", b"0.0"}) else []
+    return [value] if value and (_is_constant_value(literal) or value not in {b"0", b"1", b"0.0"}) else []
 
 
 def _is_naming_tag(key: bytes) -> bool:
@@ -159,7 +162,7 @@ def _is_naming_tag(key: bytes) -> bool:
 
 
 def _identify_decorator(node: MergeNode) -> bytes | None:
-    """The decorator's name with its first literal, else with its arguments. None if it can be repeated."""
+    """Return a decorator's name with its first literal, or else its arguments. Return None if it may be repeated."""
     name = _DECORATOR_NAME.search(node.text)
     if name is None or _REPEATABLE.search(name[0]) or _read_route(node):
         return None
@@ -172,7 +175,7 @@ def _identify_decorator(node: MergeNode) -> bytes | None:
 
 
 def _read_route(decorator: MergeNode) -> tuple[set[bytes], bytes] | None:
-    """The HTTP methods of a route, which are empty for any, and its path."""
+    """Return a route's HTTP methods (empty for any method) and its path, or None if the decorator is not a route."""
     name, string = _DECORATOR_NAME.search(decorator.text), _STRING.search(decorator.text)
     path = string[1] if string else b""
     if name is None or _REPEATABLE.search(name[0]):
@@ -196,7 +199,7 @@ def _list_routes(outlines: Three[Outline], side: Outline) -> Iterator[tuple[Name
         yield from ((path, set(), path[-1]) for path in added if path[-1].startswith(b"/"))
 
 
-def _can_match_alike(route: bytes, other: bytes) -> bool:
+def _can_routes_overlap(route: bytes, other: bytes) -> bool:
     first, second = route.strip(b"/").split(b"/"), other.strip(b"/").split(b"/")
     for one, two in zip(first, second, strict=False):
         if _CATCH_ALL.search(one + b" " + two):
@@ -207,7 +210,7 @@ def _can_match_alike(route: bytes, other: bytes) -> bool:
 
 
 def _find_shifted_fields(outlines: Three[Outline]) -> Iterator[Unmergeable]:
-    """Both sides added a field to a type that is, or may be, constructed by position."""
+    """Yield refusals if both sides added a field to a type that may be constructed with positional arguments."""
     base, ours, theirs = outlines.map(_group_fields)
     for record in sorted(ours.keys() & theirs.keys() & base.keys()):
         first, second = (

@@ -1,4 +1,4 @@
-"""The gate against siblings that exclude each other, such as cases with one label or enum members with one value."""
+"""The check for siblings that exclude each other, such as cases with the same label or equal enum values."""
 
 import re
 from collections import Counter
@@ -36,7 +36,7 @@ _CLAIMS: dict[str, tuple[str, Callable[[MergeNode], bytes | None]]] = {
 _SCRIPT_DEFINITIONS = parse_kinds("""
     function_declaration class_declaration lexical_declaration type_alias_declaration enum_declaration
 """)
-# A scope can have each name only once among these.
+# Among definitions of these kinds, a name may appear only once in a scope.
 _DEFINITIONS = {
     **dict.fromkeys(SCRIPT_LANGUAGES, _SCRIPT_DEFINITIONS),
     "rust": parse_kinds("function_item struct_item enum_item trait_item type_item const_item static_item"),
@@ -48,7 +48,7 @@ _DEFINITIONS = {
     "kotlin": parse_kinds("property_declaration"),
     "shell": parse_kinds("function_definition"),
 }
-# What a whole document can have only once.
+# Names that must be unique in the whole document.
 _DOCUMENT_CLAIMS = {
     "html": ("id", re.compile(rb"\sid=[\"']([\w-]+)[\"']")),
     "yaml": ("anchor", re.compile(rb"[:-] +&([\w.-]+)")),
@@ -63,7 +63,7 @@ class _Clash(NamedTuple):
 
 
 def check_clashes(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """Raise Unmergeable for a clash that only the combination of the sides has."""
+    """Raise Unmergeable for a clash that appears only when the two sides are combined."""
     for clash in dict.fromkeys(clash for node in _list_combined_nodes(roots, merged) for clash in _list_clashes(node)):
         base, ours, theirs, result = (_count_clash(root, clash) for root in (*roots, merged))
         if result > max(ours, theirs, ours + theirs - base):
@@ -71,7 +71,7 @@ def check_clashes(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _list_combined_nodes(roots: Three[MergeNode], merged: MergeNode) -> Iterator[MergeNode]:
-    """The nodes of the result whose text neither side has at the same depth."""
+    """Yield the merged nodes whose text neither side has at the same depth."""
     level, sides = [merged], [roots.ours, roots.theirs]
     while level:
         common = {node.text for node in level} & {node.text for node in sides}
@@ -85,7 +85,7 @@ def _count_clash(root: MergeNode, clash: _Clash) -> int:
     count, pending = 0, [root]
     while pending:
         node = pending.pop()
-        count += sum(found == clash for found in _list_clashes(node))
+        count += sum(other == clash for other in _list_clashes(node))
         pending += [child for child in node.children if clash.subject.lower() in child.text.lower()]
     return count
 
@@ -105,7 +105,7 @@ def _list_clashes(node: MergeNode) -> Iterator[_Clash]:
         if owners.setdefault(value, name) != name:
             yield _Clash(f"{quote_code(name)} with the value of another enum member", name)
     for name in list_misplaced_fields(node):
-        yield _Clash(f"the field {quote_code(name)} behind one that has to follow it", name)
+        yield _Clash(f"the field {quote_code(name)} after a field that must follow it", name)
     yield from _list_contradictions(node)
 
 
@@ -124,7 +124,7 @@ def _list_contradictions(node: MergeNode) -> Iterator[_Clash]:
 
 
 def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, bytes]]:
-    """What no sibling of a node may have too, and the word for it."""
+    """Yield the (label, text) pairs of a node that must be unique among its siblings."""
     if _is_definition(node, parent):
         yield from (("name", name) for name in _list_defined_names(node))
     elif node.kind in _CLAIMS:
@@ -152,12 +152,12 @@ def _list_claims_by_language(node: MergeNode) -> Iterator[tuple[str, bytes]]:
 
 
 def _name_supertype(node: MergeNode) -> bytes:
-    """Java and Kotlin allow a supertype only once, whatever its arguments."""
+    """Return a supertype's name without its arguments, since Java and Kotlin allow each supertype only once."""
     return re.split(rb"[<(]|\sby\s", node.text)[0]
 
 
 def _list_unscoped_enumerators(declaration: MergeNode) -> Iterator[bytes]:
-    """The members of a plain C enum are names of the scope around it."""
+    """Yield the members of a plain C enum, which are names in the enclosing scope."""
     enum = declaration.find_child("enum_specifier") or declaration
     body = enum.find_child("enumerator_list")
     if body and not (enum.find_child("class") or enum.find_child("struct")):

@@ -1,4 +1,4 @@
-"""The gate against new code that relies on a key or a signature which the other side changed."""
+"""The check for new code that relies on a key or a signature that the other side changed."""
 
 import re
 from collections.abc import Iterator, Sequence
@@ -50,14 +50,18 @@ def find_broken_contracts(outlines: Three[Outline]) -> Iterator[Unmergeable]:
 def find_broken_uses(
     before: Outline, after: Outline, user: MergeNode, lines: Sequence[int], calls: Sequence[tuple[int, str]]
 ) -> Iterator[tuple[int, str]]:
-    """The `lines` of another file that fit `before` and not `after`, each with the change that breaks it.
+    """Yield the `lines` of another file that work with `before` but not `after`, each with the breaking change.
 
-    `calls` are the lines that are known to call a symbol of the changed file, with its qualified name.
+    `calls` lists the lines that are known to call a symbol of the changed file, each with the symbol's qualified name.
     """
     for line, unit in calls:
         old, new = (_read_signatures(_find_callable(outline, unit)) for outline in (before, after))
         arguments = (each for each in _list_calls(user, unit) if each.start_point[0] + 1 == line)
-        if old and new and any(_fits(each, old) and not _fits(each, new) for each in arguments):
+        if (
+            old
+            and new
+            and any(_matches_signature(each, old) and not _matches_signature(each, new) for each in arguments)
+        ):
             yield line, f"added a required parameter to `{unit}`"
     texts = user.source.split(b"\n")
     lost = set(_list_keys(before.root)) - set(_list_keys(after.root)) - set(_list_keys(user))
@@ -71,15 +75,15 @@ def find_broken_uses(
 
 
 def _find_callable(outline: Outline, unit: str) -> list[MergeNode]:
-    """The declarations of a function, or of a class's constructor."""
+    """Return the declarations of a function, or of a class's constructor."""
     wanted = re.split(rb"\.|::", unit.encode())
     endings = [wanted, *([*wanted, name] for name in (*_CONSTRUCTORS, wanted[-1]))]
-    found = (nodes for path, nodes in outline.declarations.items() if b".".join(path).split(b".") in endings)
-    return [node for nodes in found for node in nodes]
+    matches = (nodes for path, nodes in outline.declarations.items() if b".".join(path).split(b".") in endings)
+    return [node for nodes in matches for node in nodes]
 
 
 def _compile_read(key: bytes, owners: Sequence[bytes]) -> re.Pattern[bytes]:
-    """A pattern for `["key"]` and `get("key")`, and for `.key` after one of the patterns in `owners`."""
+    """Compile a pattern for `["key"]`, `get("key")`, and `.key` after one of the patterns in `owners`."""
     word = re.escape(key)
     lookup = rb"(?:\[|\b(?:get|fetch|pop|dig|getValue)\()\s*(?:[\"'`]%b[\"'`]|:%b\b)" % (word, word)
     return re.compile(b"|".join([lookup, *(rb"%b\.%b\b(?!\()" % (owner, word) for owner in owners)]))
@@ -115,14 +119,18 @@ def _find_short_calls(base: Outline, changer: Outline, user: Outline) -> Iterato
         unit = b".".join(path).decode(errors="replace")
         known = {strip_layout(call.text or b"") for side in (base, changer) for call in _list_calls(side.root, unit)}
         for call in _list_calls(user.root, unit):
-            if strip_layout(call.text or b"") not in known and _fits(call, old) and not _fits(call, new):
+            if (
+                strip_layout(call.text or b"") not in known
+                and _matches_signature(call, old)
+                and not _matches_signature(call, new)
+            ):
                 is_constructor = len(path) > 1 and path[-1] in _CONSTRUCTORS
                 yield path[-2] if is_constructor else path[-1].rpartition(b".")[2]
                 break
 
 
 def _list_calls(root: MergeNode, unit: str) -> Iterator[Node]:
-    """The argument list of each call."""
+    """Yield the argument list of each call of `unit`."""
     for name in find_calls(root, unit):
         node = root.raw.descendant_for_byte_range(name.end_byte, name.end_byte + 1)
         if node and node.parent and node.parent.type in _ARGUMENT_LISTS:
@@ -130,7 +138,7 @@ def _list_calls(root: MergeNode, unit: str) -> Iterator[Node]:
 
 
 def _read_signatures(nodes: list[MergeNode]) -> set[_Signature]:
-    """One for each overload."""
+    """Return one signature for each overload."""
     return {_read_signature(parameters) for node in nodes if (parameters := _find_parameters(node))}
 
 
@@ -145,7 +153,7 @@ def _read_signature(parameters: MergeNode) -> _Signature:
     for place, node in enumerate(children := parameters.children):
         if not node.is_code or _RECEIVER.match(node.text) or (place and children[place - 1].text == b"="):
             continue
-        has_default = any(each.text == b"=" for each in children[place + 1 : place + 2])  # Kotlin's is a sibling.
+        has_default = any(each.text == b"=" for each in children[place + 1 : place + 2])  # a sibling node in Kotlin
         is_named_only = is_named_only or (node.language == "python" and node.text.startswith(b"*"))
         is_keyword = node.kind == "keyword_parameter"
         if not (has_default or _OPTIONAL.search(node.text) or (is_keyword and node.find_field("value"))):
@@ -155,7 +163,7 @@ def _read_signature(parameters: MergeNode) -> _Signature:
     return _Signature(required, frozenset(keywords))
 
 
-def _fits(call: Node, signatures: set[_Signature]) -> bool:
+def _matches_signature(call: Node, signatures: set[_Signature]) -> bool:
     arguments = [child.text or b"" for child in call.named_children if not child.is_extra]
     named = {match[1] for text in arguments if (match := _KEYWORD.match(text))}
     return any(map(_SPREAD.search, arguments)) or any(

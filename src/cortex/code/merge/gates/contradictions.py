@@ -1,4 +1,4 @@
-"""Declarations that other code in their scope contradicts, so that the file parses and does not compile."""
+"""Detection of declarations that contradict other code in their scope, so that a file parses but cannot compile."""
 
 import re
 from collections import Counter
@@ -11,7 +11,7 @@ from cortex.code.merge.tree.nodes import MergeNode
 
 _ASSIGNMENTS = ("assignment_expression", "augmented_assignment_expression", "update_expression")
 _PATTERNS = ("array_pattern", "object_pattern", "pair_pattern", "rest_pattern")
-# Of Java, Kotlin and C#.
+# Pairs of modifiers that cannot be combined in Java, Kotlin and C#.
 _EXCLUSIVE_MODIFIERS = (
     *((b"abstract", word) for word in (b"final", b"default", b"native", b"synchronized", b"data", b"inline")),
     *((b"final", word) for word in (b"volatile", b"open", b"sealed", b"default")),
@@ -19,7 +19,7 @@ _EXCLUSIVE_MODIFIERS = (
     *((b"readonly", word) for word in (b"const", b"volatile")),
     (b"open", b"data"),
 )
-# Of TypeScript, C# and C++.
+# The node kinds of fields and methods in TypeScript, C# and C++.
 _FIELDS = parse_kinds("""
     property_signature public_field_definition field_declaration property_declaration event_field_declaration
 """)
@@ -27,7 +27,7 @@ _METHODS = parse_kinds("method_signature method_definition method_declaration fu
 
 
 def list_assigned_constants(scope: MergeNode) -> Iterator[bytes]:
-    """The target of each assignment to a JavaScript `const` of this scope, unless the name is declared again inside."""
+    """Yield the JavaScript constants of this scope that are assigned to, except names that are redeclared inside."""
     declarations = map(unwrap_declaration, scope.children) if scope.language in SCRIPT_LANGUAGES else ()
     constants = {read_name(node) for node in declarations if node.read_field("kind") == b"const"}
     assigned, declared, pending = [], Counter[bytes](), [scope] if constants else []
@@ -55,7 +55,7 @@ def list_exclusive_modifiers(node: MergeNode) -> Iterator[tuple[bytes, bytes]]:
 
 
 def list_fields_named_like_methods(body: MergeNode) -> list[bytes]:
-    """Only in the languages in which fields and methods share their names."""
+    """Return the names used for both a field and a method, in languages in which the two share a namespace."""
     fields, methods = set[bytes](), set[bytes]()
     for member in body.children if body.language in {"typescript", "tsx", "csharp", "cpp"} else ():
         if member.kind in _FIELDS | _METHODS and (name := read_name(member)):
@@ -65,7 +65,7 @@ def list_fields_named_like_methods(body: MergeNode) -> list[bytes]:
 
 
 def list_twice_implemented(module: MergeNode) -> Iterator[bytes]:
-    """The Rust traits that a type of this module derives and also implements."""
+    """Yield the Rust traits that a type in this module both derives and implements."""
     derived, implemented, traits = set[tuple[bytes, bytes]](), [], []
     for item in module.children if module.language == "rust" else ():
         if item.text.startswith(b"#[derive("):

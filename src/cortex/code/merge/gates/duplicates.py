@@ -1,4 +1,4 @@
-"""Gates against what a merge has twice although neither side has: a qualified name, or an imported one."""
+"""Checks for qualified or imported names that appear twice in the merge but on neither side."""
 
 import re
 from collections import Counter
@@ -25,7 +25,7 @@ _UNNAMED_SCOPES = (
     "array_creation_expression",
 )
 
-# The names around a definition and its own. A number stands for a scope without a name.
+# The names of a definition's enclosing scopes, then its own name. A number identifies an unnamed scope.
 _Path = tuple[bytes | int, ...]
 
 
@@ -45,7 +45,7 @@ def _check_names(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _count_repeats(root: MergeNode, others: list[bytes]) -> Counter[tuple[bytes, ...]]:
-    """How often each qualified name is defined again. A body of code that is also in one of `others` is skipped."""
+    """Count the redefinitions of each qualified name. Skip code bodies that also appear in one of `others`."""
     definitions = Counter[_Path]()
     pending: list[tuple[MergeNode, _Path]] = [(root, ())]
     while pending:
@@ -78,12 +78,12 @@ def _name_members(node: MergeNode, rule: ListRule) -> Iterator[tuple[MergeNode, 
 
 
 def _enter_unnamed(member: MergeNode, path: _Path) -> _Path:
-    """A group such as Go's `var (...)` defines names of the enclosing scope; a value has keys of its own."""
+    """Extend `path` if the member has its own keys. A group such as Go's `var (...)` stays in the enclosing scope."""
     return (*path, member.start) if member.kind in _UNNAMED_SCOPES else path
 
 
 def _identify_item(item: MergeNode) -> int:
-    """Equal objects in a list of data share a scope, so that one which both sides added counts as doubled."""
+    """Return a scope id for a list item. Equal data objects share one, so one added by both sides is a duplicate."""
     return hash(item.text) if item.language in {"json", "yaml", "toml"} else item.start
 
 

@@ -7,7 +7,7 @@ from cortex.code.merge.tokens import strip_layout
 from cortex.code.merge.tree.kinds import IMPORTS, SCRIPT_LANGUAGES
 from cortex.code.merge.tree.nodes import MergeNode
 
-# A name and what it stands for.
+# Pairs of an imported name and its target.
 _Bindings = Iterator[tuple[bytes, bytes]]
 
 
@@ -20,7 +20,7 @@ def list_imports(node: MergeNode) -> Iterator[MergeNode]:
 
 
 def map_imported_names(root: MergeNode) -> dict[bytes, set[bytes]]:
-    """Each name that imports bind, with all that it is bound to."""
+    """Map each imported name to all the targets that it is bound to."""
     targets: dict[bytes, set[bytes]] = {}
     if read_bindings := _READERS.get(root.language):
         for node in list_imports(root):

@@ -1,4 +1,4 @@
-"""Gates against a damaged result: new syntax errors, lost or invented tokens, changed indentation."""
+"""Checks for a corrupt result: new syntax errors, lost or extra tokens, and changed indentation."""
 
 import json
 import tomllib
@@ -26,7 +26,7 @@ _PUNCTUATION = frozenset(bytes([character]) for character in b",;\"'`()[]{}")
 def check_syntax(roots: Three[MergeNode], text: bytes) -> None:
     """Raise Unmergeable if the merged text has syntax errors, duplicates or losses that neither side has."""
     merged = parse_root(text, roots.base.language)
-    # The grammar of SQL knows too little of each dialect for its errors to mean anything.
+    # The SQL grammar supports too little of each dialect for its errors to be meaningful.
     if merged.language != "sql" and _count_errors(merged) > max(_count_errors(roots.ours), _count_errors(roots.theirs)):
         raise Unmergeable("broken", "the merged file would have a syntax error that neither side has")
     if _has_empty_block(merged) and not any(map(_has_empty_block, roots)):
@@ -64,7 +64,7 @@ def check_tokens(texts: Three[bytes], merged: Counter[bytes]) -> None:
 
 
 def _count_changes(base: bytes, side: bytes) -> tuple[Counter[bytes], Counter[bytes]]:
-    """The tokens that a side added and removed, without those that only moved within one edit."""
+    """Count the tokens that a side added and removed, ignoring those that only moved within one edit."""
     old_lines, new_lines = split_lines(base), split_lines(side)
     added, removed = Counter[bytes](), Counter[bytes]()
     for old_span, new_span in find_edits(old_lines, new_lines):
@@ -75,7 +75,7 @@ def _count_changes(base: bytes, side: bytes) -> tuple[Counter[bytes], Counter[by
 
 
 def _check_comments(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """Code that is joined to a line with a comment becomes part of the comment, and no token count shows it."""
+    """Raise Unmergeable if code was joined onto a comment line. Token counts cannot detect that."""
     known = {line for root in roots for line in split_lines(root.source)}
     end = -1
     for line in split_lines(merged.source):
@@ -89,10 +89,10 @@ def _check_comments(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _check_lost_names(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """Of a name that the base defines twice at the top level, each side may have removed another definition."""
+    """Raise Unmergeable if the base defines a top-level name twice and each side removed a different definition."""
     ours, theirs, result = map(_list_top_level_names, (roots.ours, roots.theirs, merged))
     for name in sorted((ours & theirs) - result):
-        raise Unmergeable("reference", f"each side removed another definition of {quote_code(name)}", name)
+        raise Unmergeable("reference", f"each side removed a different definition of {quote_code(name)}", name)
 
 
 def _list_top_level_names(root: MergeNode) -> set[bytes]:
@@ -101,7 +101,7 @@ def _list_top_level_names(root: MergeNode) -> set[bytes]:
 
 
 def _has_empty_block(root: MergeNode) -> bool:
-    """Python's grammar accepts a block without statements, which Python does not."""
+    """Check for a Python block without statements, which the grammar accepts but Python rejects."""
     pending = [root.raw] if root.language == "python" else []
     while pending:
         node = pending.pop()
@@ -123,7 +123,7 @@ def _count_errors(root: MergeNode) -> int:
 
 
 def _compile_python(text: str) -> None:
-    """Nothing is executed. Compiling finds more than parsing, such as a repeated parameter or a stray `await`."""
+    """Compile without executing. This finds more errors than parsing, such as a repeated parameter or stray `await`."""
     with warnings.catch_warnings(action="ignore"):
         compile(text, "<merged>", "exec", dont_inherit=True)
 

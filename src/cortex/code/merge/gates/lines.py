@@ -1,4 +1,4 @@
-"""Gates against what a line merge cannot see: moved lines, and the same lines added in two places."""
+"""Checks for problems that a line merge cannot detect: moved lines, and the same lines added in two places."""
 
 from collections import Counter, defaultdict
 from itertools import accumulate
@@ -37,7 +37,7 @@ def check_moves(texts: Three[bytes], merged: bytes) -> None:
 
 
 def check_runs(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """Raise Unmergeable if lines that both sides added stand twice, unless different new functions share them."""
+    """Raise Unmergeable if lines that both sides added appear twice, unless they are in different new functions."""
     base, ours, theirs = roots.map(lambda root: _locate_runs(root.source))
     units = UnitFinder(merged)
     for run, places in _locate_runs(merged.source).items():
@@ -46,12 +46,12 @@ def check_runs(roots: Three[MergeNode], merged: MergeNode) -> None:
             check_deadline()
             excused = sum(any(_is_new(_find_owner(units, offset), roots) for offset in place) for place in places)
             if excused < 2 * (len(places) - max(counts)):
-                reason = f"both sides added the same lines in different places, from {quote_code(run[0])}"
+                reason = f"both sides added the same lines in different places, starting at {quote_code(run[0])}"
                 raise Unmergeable("duplicate", reason, max(run, key=len))
 
 
 def _find_owner(units: UnitFinder, offset: int) -> MergeNode | None:
-    """The function around a byte, or the one that a comment there documents."""
+    """Return the function that contains a byte offset, or the function that a comment at that offset documents."""
     node = next((each.raw for each in units.root.descend_to(offset) if each.is_comment), None)
     while node and node.type in COMMENTS | {"attribute_item"}:
         node = node.next_sibling
@@ -59,7 +59,7 @@ def _find_owner(units: UnitFinder, offset: int) -> MergeNode | None:
 
 
 def _is_new(function: MergeNode | None, roots: Three[MergeNode]) -> bool:
-    """Whether only one side knows the function's name."""
+    """Check whether the function's name appears in only one of the three versions."""
     name = (read_name(function) or b"").rpartition(b".")[2]
     return bool(name) and sum(bool(compile_word(name).search(root.source)) for root in roots) == 1
 
@@ -69,7 +69,7 @@ def _list_significant_lines(text: bytes) -> list[bytes]:
 
 
 def _locate_runs(text: bytes) -> dict[tuple[bytes, ...], list[list[int]]]:
-    """Each run of lines, with the offsets of its lines wherever it stands."""
+    """Map each run of consecutive lines to the line offsets of each of its occurrences."""
     lines, offsets = [], []
     every_line = split_lines(text)
     for line, end in zip(every_line, accumulate(len(line) + 1 for line in every_line), strict=True):

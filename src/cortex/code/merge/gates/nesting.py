@@ -1,4 +1,4 @@
-"""The gate against a new key or member that ends up below a heading which the other side put above it."""
+"""The check for a new key or member that ends up under a heading that the other side inserted above it."""
 
 import re
 from collections import Counter
@@ -18,7 +18,7 @@ _Path = tuple[bytes, ...]
 
 
 def check_nesting(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """Raise Unmergeable if something new got another parent, visibility or YAML document than its side gave it."""
+    """Raise Unmergeable if the merge changed the parent, visibility or YAML document of a new key or member."""
     if merged.language in {"yaml", "toml"}:
         _check_parents(roots, merged)
     if merged.language == "yaml":
@@ -28,13 +28,13 @@ def check_nesting(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _check_parents(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """A key may leave a parent that is gone, since that was renamed."""
+    """Raise Unmergeable if a new key changed its parent, unless the old parent is gone and so was renamed."""
     base, ours, theirs, result = (Counter([(), *_list_key_paths(root)]) for root in (*roots, merged))
     displaced = {path[-1] for path in result if path not in ours and path not in theirs}
     for side in (ours, theirs):
         for path in sorted(side.keys() - base.keys() - result.keys()):
             if path[-1] in displaced and result[path[:-1]] >= side[path[:-1]]:
-                reason = f"merging would give the key {quote_code(path[-1])} another parent"
+                reason = f"merging would move the key {quote_code(path[-1])} to a different parent"
                 raise Unmergeable("broken", reason, path[-1])
 
 
@@ -47,13 +47,15 @@ def _list_key_paths(node: MergeNode, path: _Path = ()) -> Iterator[_Path]:
 
 
 def _check_documents(roots: Three[MergeNode], merged: MergeNode) -> None:
-    """A document of a side is recognised in the result by the old lines that it shares with it."""
+    """Raise Unmergeable if a new line moved to another YAML document. Documents are matched by shared base lines."""
     results, old_lines = _split_documents(merged), set(split_lines(roots.base.source))
     for document in _split_documents(roots.ours) + _split_documents(roots.theirs) if len(results) > 1 else ():
         shared = [len(result & document & old_lines) for result in results]
-        most = max(shared)
-        kept = {line for result, count in zip(results, shared, strict=True) if count == most for line in result}
-        for line in sorted(document - old_lines - kept):
+        shared_max = max(shared)
+        matched_lines = {
+            line for result, count in zip(results, shared, strict=True) if count == shared_max for line in result
+        }
+        for line in sorted(document - old_lines - matched_lines):
             if any(line in result for result in results):
                 raise Unmergeable("broken", f"merging would put {quote_code(line)} into another document", line.strip())
 
@@ -74,7 +76,7 @@ def _check_sections(roots: Three[MergeNode], merged: MergeNode) -> None:
 
 
 def _list_sections(node: MergeNode, path: _Path = ()) -> Iterator[tuple[_Path, bytes]]:
-    """Each named member, with the last `private` or the like above it."""
+    """Yield each named member with the last visibility keyword (such as `private`) above it."""
     section = b""
     for child in node.children:
         if child.text in _SECTIONS:

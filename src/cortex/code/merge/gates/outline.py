@@ -30,7 +30,7 @@ class Occurrence(NamedTuple):
 
 
 class Outline:
-    """One version of a file. `declarations` has the nodes of each qualified name, outermost first."""
+    """The outline of one version of a file. `declarations` maps qualified names to their nodes, outermost first."""
 
     def __init__(self, root: MergeNode) -> None:
         self.root = root
@@ -40,7 +40,7 @@ class Outline:
         self._visit(root, ())
 
     def find_scope(self, path: NamePath) -> NamePath:
-        """The longest start of a qualified name that this version has."""
+        """Return the longest prefix of a qualified name that is declared in this version."""
         while path and path not in self.declarations:
             path = path[:-1]
         return path
@@ -73,7 +73,7 @@ class Outline:
 
 
 def read_literal(node: MergeNode) -> bytes:
-    """A form that is equal for `103` and `0x67`, for `8` and `1 << 3`, and for `'a'` and `"a"`."""
+    """Normalise a literal, so that `103` equals `0x67`, `8` equals `1 << 3`, and `'a'` equals `"a"`."""
     text = node.text.strip()
     if shift := _SHIFT.fullmatch(text):
         return str(1 << int(shift[1])).encode()

@@ -1,4 +1,4 @@
-"""The reference gate: one side removed a definition or import, and the other side added uses of it."""
+"""The check for a definition or import that one side removed while the other side added uses of it."""
 
 import re
 from collections import Counter, defaultdict
@@ -41,7 +41,7 @@ _BINDERS = parse_kinds("""
     parameters formal_parameters parameter_list typed_parameter default_parameter lambda_parameters
     method_parameters as_pattern_target object_pattern array_pattern namespace_use_clause anchor
 """)
-# These pass the question on to their parent.
+# An identifier in one of these nodes is a binding if the node itself is one, so the search continues upwards.
 _PATTERNS = parse_kinds("""
     pattern_list tuple_pattern dotted_name aliased_import expression_list pointer_declarator array_declarator
     init_declarator required_parameter
@@ -86,7 +86,7 @@ def find_broken_references(roots: Three[MergeNode], package_names: Container[str
 
 
 def find_identifiers(root: MergeNode, name: bytes) -> Iterator[Node]:
-    """Each occurrence of a name outside strings and comments."""
+    """Yield each occurrence of a name outside strings and comments."""
     for match in compile_word(name).finditer(root.source):
         check_deadline()
         node = root.raw.descendant_for_byte_range(*match.span())
@@ -95,7 +95,7 @@ def find_identifiers(root: MergeNode, name: bytes) -> Iterator[Node]:
 
 
 def is_binding(node: Node) -> bool:
-    """Whether an identifier is being imported, defined or assigned."""
+    """Check whether an identifier is being imported, defined or assigned."""
     if _is_imported(node):
         return True
     for _ in range(_BINDING_DEPTH_MAX):
@@ -113,7 +113,7 @@ def is_binding(node: Node) -> bool:
 
 
 def _is_imported(node: Node) -> bool:
-    """Whether an identifier is the last part of an imported path, as in `import a.B` and `use a::{B, C}`."""
+    """Check whether an identifier is the last part of an imported path, as in `import a.B` and `use a::{B, C}`."""
     parent = node.parent
     if parent is None or (parent.type != "use_list" and parent.end_byte != node.end_byte):
         return False
@@ -135,7 +135,7 @@ def _is_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: Mer
 
 
 def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
-    """Whether one function lost a parameter or variable, while other functions still have one of that name."""
+    """Check whether one function lost a parameter or variable, while other functions still have one of that name."""
     before, remaining, after = (_count_roles_by_function(root, name) for root in (base, remover, user))
     return not remaining[""]["binding"] and any(
         function
@@ -148,10 +148,10 @@ def _is_local_left_unbound(name: bytes, base: MergeNode, remover: MergeNode, use
 
 
 def _count_roles_by_function(root: MergeNode, name: bytes) -> defaultdict[str, Counter[str]]:
-    """What stands outside of functions, as their own names do, is counted under ""."""
+    """Count a name's bindings and uses by function. Function names and code outside functions use the empty key."""
     units, roles = UnitFinder(root), defaultdict[str, Counter[str]](Counter)
     for node in find_identifiers(root, name):
-        # The name of a keyword argument or of a called method is no variable.
+        # The name of a keyword argument or of a called method is not a variable.
         is_label = node.parent and node.parent.type in _USES and node.parent.child_by_field_name("name") == node
         if not is_label and not _is_member(node, root.source):
             function = units.find_function(node.start_byte)
@@ -166,12 +166,12 @@ def _has_function(root: MergeNode, function: str) -> bool:
 
 
 def _count_wildcards(root: MergeNode) -> int:
-    """A new wildcard import may stand for the imports that its side removed."""
+    """Count wildcard imports. A new one may replace the imports that its side removed."""
     return sum(node.text.rstrip(b"; ").endswith((b".*", b"::*")) for node in list_imports(root))
 
 
 def _list_roles(root: MergeNode, name: bytes) -> Iterator[Literal["binding", "use"]]:
-    if root.language == "go":  # A package is bound by the end of a string.
+    if root.language == "go":  # Go binds a package to the last part of its import path.
         endings = (b'"' + name + b'"', b"/" + name + b'"')
         if any(node.text.endswith(endings) for node in list_imports(root)):
             yield "binding"
@@ -186,7 +186,7 @@ def _list_roles(root: MergeNode, name: bytes) -> Iterator[Literal["binding", "us
 
 
 def _is_member(node: Node, source: bytes) -> bool:
-    """Whether a name is looked up in something else, as in `a.name` and `a::name`."""
+    """Check whether a name is accessed as a member, as in `a.name` and `a::name`."""
     parent = node.parent
     if parent is None or parent.start_byte == node.start_byte:
         return False
@@ -195,7 +195,7 @@ def _is_member(node: Node, source: bytes) -> bool:
 
 
 def _is_member_left_undefined(name: bytes, base: MergeNode, remover: MergeNode, user: MergeNode) -> bool:
-    """Whether a type lost a member and all uses of it, and got new uses on the other side."""
+    """Check whether one side removed a type's member and all its uses, while the other side added uses."""
     before, remaining, after = Three(base, remover, user).map(lambda root: _count_member_roles(root, name))
     return not remaining and any(
         role == "definition" and after[owner, role] <= count and after[owner, "use"] > before[owner, "use"]
@@ -204,7 +204,7 @@ def _is_member_left_undefined(name: bytes, base: MergeNode, remover: MergeNode, 
 
 
 def _count_member_roles(root: MergeNode, name: bytes) -> Counter[tuple[str, str]]:
-    """Definitions and uses, each under the name of its type."""
+    """Count the definitions and uses of a member, by the name of its type."""
     units, roles = UnitFinder(root), Counter[tuple[str, str]]()
     for node in find_identifiers(root, name):
         function = units.find_function(node.start_byte)
@@ -222,7 +222,7 @@ def _count_member_roles(root: MergeNode, name: bytes) -> Counter[tuple[str, str]
 
 
 def _is_parameter_property(node: Node) -> bool:
-    """As in TypeScript's `constructor(private a: A)`."""
+    """Check whether a parameter also declares a property, as in TypeScript's `constructor(private a: A)`."""
     parameter = node.parent
     if parameter is None or parameter.child_by_field_name("pattern") != node:
         return False

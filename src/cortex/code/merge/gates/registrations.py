@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 _CALL = re.compile(rb"(\$?\b\w+)(?:\(\))?(?:\.|::|->)(\w+)\(((?:[^()\n]|\n(?=\s*[\"'`]))*)")
 _STRING = re.compile(rb"""["'`]([^"'`\n]*)["'`]""")
-# A client's `get("/a")` has no handler after the path.
+# Require a handler after the path, to exclude HTTP client calls such as `get("/a")`.
 _PATH_AND_HANDLER = re.compile(rb"""\s*["'`](?:([A-Z]+) )?(/[^"'`\n]*)["'`]\s*,\s*+(?!\{|\w+\s*=[^>])""")
 _VERB = re.compile(rb"(?i)(?:map)?(get|post|put|patch|delete|head|options)")
 _ANY_VERB = re.compile(rb"(?i)all|any|route|handle(func)?|add_(api_)?route|add_url_rule")
@@ -16,7 +16,7 @@ _FLAG = re.compile(rb"(?<![\w-])--?\w[\w-]*")
 
 
 def list_route_calls(text: bytes) -> Iterator[tuple[set[bytes], bytes]]:
-    """The HTTP methods of each route, which are empty for any, and its path."""
+    """Yield the HTTP methods (empty for any method) and the path of each route."""
     for _, method, arguments in _list_shared_calls(text):
         verb = _VERB.fullmatch(method)
         if (verb or _ANY_VERB.fullmatch(method)) and (route := _PATH_AND_HANDLER.match(arguments)):
@@ -25,7 +25,7 @@ def list_route_calls(text: bytes) -> Iterator[tuple[set[bytes], bytes]]:
 
 
 def list_command_words(text: bytes) -> Iterator[bytes]:
-    """The flags and subcommands that the text adds to a command line."""
+    """Yield the flags and subcommands that the code adds to a command line."""
     for receiver, method, arguments in _list_shared_calls(text):
         strings: list[bytes] = _STRING.findall(arguments)
         if _OPTION.fullmatch(method):
@@ -37,7 +37,7 @@ def list_command_words(text: bytes) -> Iterator[bytes]:
 
 
 def _list_shared_calls(text: bytes) -> Iterator[tuple[bytes, bytes, bytes]]:
-    """Calls on objects that come from outside. A test that creates its own router competes with nothing."""
+    """Yield calls on objects created outside `text`. A test that creates its own router cannot conflict with others."""
     created = set(re.findall(rb"(\$?\b\w+)\s*:?=(?![=>])", text))
     for call in _CALL.finditer(text):
         if call[1] not in created:

@@ -1,4 +1,4 @@
-"""Merging a node that is not a list, child by child. A child is identified by its field or kind, and its place."""
+"""Merging a node that is not a list, child by child. Children are matched by field or kind, and by position."""
 
 from collections import Counter
 from typing import NamedTuple
@@ -20,7 +20,7 @@ _OPTIONAL_PARTS = (
     *("type_parameters", "superclass", "interfaces", "permits"),
 )
 
-# A child's field or kind, and its number among those.
+# A child's field or kind, and its position among the children with the same one.
 _Slot = tuple[str, int]
 
 
@@ -46,14 +46,14 @@ def merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_stateme
     for place, slot in enumerate(order):
         gap = merge_gaps(rows[slot].map(lambda child: child.gap if child else None))
         children = rows[slot].map(lambda child: child.node if child else None)
-        if gap is None:  # It was the first child in its version.
+        if gap is None:  # The child came first in its version, so it has no gap.
             gap = b" "
         parts += [gap if place else b"", _merge_slot(context, children, in_statement=in_statement)]
     return b"".join(parts) + merge_layout(nodes.map(lambda node: node.source[node.children[-1].end : node.end]))
 
 
 def _order_slots(slots: Three[list[_Slot]]) -> list[_Slot] | None:
-    """None if changes touch, unless both only add optional parts, such as `extends` and `implements`."""
+    """Merge the children's order. Return None if changes collide, unless both add optional parts like `extends`."""
     order: list[_Slot] = []
     for chunk in diff_three(slots):
         base, ours, theirs = stretch = chunk.cut(slots)
@@ -66,11 +66,11 @@ def _order_slots(slots: Three[list[_Slot]]) -> list[_Slot] | None:
 
 
 def _is_displaced(slot: _Slot, slots: Three[dict[_Slot, _Child]]) -> bool:
-    """Whether a side has another child in this place than the base, as after deleting the first of two."""
+    """Check whether a side has a different child in this slot than the base, as after deleting the first of two."""
     if not any((slot[0], 2) in version for version in slots):
         return False
     check_deadline()
-    # Without the `---` that only the first document of a YAML file lacks.
+    # Ignore a leading `---`, because every document of a YAML file has it except the first.
     base, *sides = slots.map(
         lambda version: {
             other: count_tokens(child.node.text.removeprefix(b"---"))
@@ -91,7 +91,7 @@ def _check_operators(nodes: Three[MergeNode]) -> None:
     if any(child.field == "operator" or child.kind in _OPERATORS for child in nodes.base.children):
         operators = nodes.map(lambda node: [child.text for child in node.children if not child.raw.is_named])
         if not operators.are_equal():
-            raise Unmergeable("both_changed", "one side changed an operator, and the other the same expression")
+            raise Unmergeable("both_changed", "one side changed an operator, and the other changed the same expression")
 
 
 def _read_slots(node: MergeNode) -> dict[_Slot, _Child]:

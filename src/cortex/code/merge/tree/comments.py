@@ -1,4 +1,4 @@
-"""Comments that a grammar puts into another node than the one that they speak of."""
+"""Detection of comments that a grammar attaches to a different node than the one that they describe."""
 
 from collections.abc import Iterator
 
@@ -12,7 +12,7 @@ def starts_line(node: Node, source: bytes) -> bool:
 
 
 def adopts_comments(node: Node) -> bool:
-    """Whether it is a list of members without brackets: the comments above its first member are parsed outside it."""
+    """Check whether a node is a member list without brackets, whose leading comments are parsed outside it."""
     if node.type == "block_node":
         return [child.type for child in node.children] == ["block_mapping"]
     owner = node.parent.type if node.type in {"block", "body_statement"} and node.parent else ""
@@ -20,7 +20,7 @@ def adopts_comments(node: Node) -> bool:
 
 
 def find_overrun_comments(node: Node, source: bytes) -> list[Node]:
-    """The last comments in an entry of YAML or a table of TOML, if they belong to what follows it."""
+    """Return the trailing comments of a YAML entry or TOML table that describe the next one."""
     overrun: list[Node] = []
     if node.type in {"block_mapping_pair", "block_sequence_item"}:
         for comment in reversed(list(_list_last_comments(node))):
@@ -35,7 +35,7 @@ def find_overrun_comments(node: Node, source: bytes) -> list[Node]:
 
 
 def _list_last_comments(node: Node) -> Iterator[Node]:
-    """The comments behind the last code in a node, from the end."""
+    """Yield the comments after the last code in a node, in reverse order."""
     for child in reversed(node.children):
         if child.type not in COMMENTS:
             yield from _list_last_comments(child)

@@ -1,4 +1,4 @@
-"""What the rules for lists and children need of the merge that applies them."""
+"""The interface between the tree merger and its rules for lists and children."""
 
 from collections.abc import Sequence
 from typing import Protocol
@@ -12,7 +12,10 @@ Places = Three[Sequence[MergeNode | ListElement]]
 
 
 class MergeContext(Protocol):
-    """`in_statement` is set inside a statement or expression: there, edits in different places are only proposed."""
+    """The merger as the rules see it.
+
+    `in_statement` is true inside a statement or expression, where separate edits are only proposed, not merged.
+    """
 
     is_proposal: bool
 
@@ -21,7 +24,7 @@ class MergeContext(Protocol):
     def merge_elements(self, elements: Three[ListElement], *, in_statement: bool = False) -> bytes: ...
 
     def settle(self, refusal: Unmergeable, places: Places) -> VersionName:
-        """Record a conflict and name the version that wins it. Raises the refusal in a merge that must be clean."""
+        """Record a conflict and return the version that wins it. A merge that must be clean raises the refusal."""
 
 
 def refuse_node(node: MergeNode) -> Unmergeable:

@@ -1,4 +1,4 @@
-"""Cutting a list node into its elements, each with the comments and attributes that belong to it."""
+"""Splitting a list node into its elements, each with its comments and attributes."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -15,7 +15,7 @@ _FILE_HEADER = re.compile(rb"^#!|coding[:=]|copyright|licen[cs]e|frozen_string_l
 # Nodes in which white space outside quotes is content.
 _SPACED_CONTENT = re.compile(r"heredoc|nowdoc|block_scalar|regex|text_block|multiline_string")
 
-# Lists that have other named children beside their elements.
+# Selectors for the elements of lists that also have other named children.
 _SELECTORS: dict[str, Callable[[MergeNode], bool]] = {
     **dict.fromkeys(TAGS, lambda child: child.kind in {"attribute", "jsx_attribute", "jsx_expression"}),
     "import_from_statement": lambda child: child.field == "name",
@@ -29,9 +29,10 @@ _SELECTORS: dict[str, Callable[[MergeNode], bool]] = {
 
 @dataclass(slots=True, eq=False)
 class ListElement:
-    """`nodes` are `main` and what is attached to it.
+    """One element of a list. `nodes` contains `main` and its attached comments, attributes and terminator.
 
-    `gap` is the text since the previous element, None for the first. `remark` is a comment behind the element's comma.
+    `gap` is the text since the previous element, or None for the first. `remark` is a comment after the element's
+    comma.
     """
 
     nodes: list[MergeNode]
@@ -56,7 +57,7 @@ class ListElement:
         return self.main.source[self.start : self.end]
 
     def read_content(self) -> tuple[bytes, bytes]:
-        """A value that is equal for elements that differ only in layout."""
+        """Return a value that is equal for elements that differ only in layout."""
         text = self.text.rstrip(b";,") if self.kind.endswith("_signature") else self.text
         return strip_layout(text + self.remark), read_structure(self.main)
 
@@ -72,7 +73,7 @@ class ElementList:
 
 
 def read_structure(node: MergeNode) -> bytes:
-    """What white space contributes to a node's meaning: the nesting in Python, `a - -b`, the lines of a heredoc."""
+    """Return a fingerprint of significant white space, as in Python's nesting, `a - -b` or a heredoc's lines."""
     shape = " ".join(_list_kinds(node))
     return node.text if _SPACED_CONTENT.search(shape) else shape.encode()
 
@@ -139,15 +140,15 @@ def _group_separated(node: MergeNode, is_element: Callable[[MergeNode], bool]) -
 
 def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) -> list[ListElement]:
     elements: list[ListElement] = []
-    leading: list[MergeNode] = []  # Comments and attributes that wait for their element.
+    leading: list[MergeNode] = []  # Comments and attributes for the next element.
     for child in node.children:
         is_selected = is_element(child) or child.is_comment
         if child.is_comment and not (elements or is_element(child)) and child.line_prefix.strip():
-            continue  # It is on the line of the list's head.
-        if elements and not leading and _trails(elements[-1], child):
+            continue  # This comment is on the list's opening line.
+        if elements and not leading and _belongs_to_previous(elements[-1], child):
             elements[-1].nodes.append(child)
             continue
-        if leading and not (is_selected and _leads(leading, child)):
+        if leading and not (is_selected and _belongs_to_next(leading, child)):
             elements += [ListElement([loose], loose) for loose in leading]
             leading = []
         if is_selected and _is_annotation(child):
@@ -159,18 +160,18 @@ def _group_children(node: MergeNode, is_element: Callable[[MergeNode], bool]) ->
 
 
 def read_comments_above(element: ListElement) -> bytes:
-    """The element's text before its code, if that is nothing but comments."""
+    """Return the text before an element's code if it consists only of comments, otherwise empty bytes."""
     leading = element.nodes[: element.nodes.index(element.main)]
     return element.text[: element.main.start - element.start] if all(node.is_comment for node in leading) else b""
 
 
 def is_file_header(node: MergeNode) -> bool:
-    """Whether it is a first comment that speaks of the file, and so stays on top."""
+    """Check whether a node is a header comment, such as a licence, that must stay at the top of the file."""
     return node.start == 0 and node.is_comment and bool(_FILE_HEADER.search(node.text))
 
 
-def _leads(annotations: list[MergeNode], node: MergeNode) -> bool:
-    """Whether these comments and attributes belong with the node below them."""
+def _belongs_to_next(annotations: list[MergeNode], node: MergeNode) -> bool:
+    """Check whether these comments and attributes belong to the node below them."""
     if is_file_header(annotations[0]) and not node.is_comment:
         return False
     return node.source.count(b"\n", annotations[-1].end, node.start) <= 1
@@ -180,8 +181,8 @@ def _is_annotation(node: MergeNode) -> bool:
     return node.is_comment or node.kind in {"attribute_item", "decorator"}
 
 
-def _trails(element: ListElement, node: MergeNode) -> bool:
-    """Whether `node` is the element's terminator, a comment on its line, or the docstring of a Python attribute."""
+def _belongs_to_previous(element: ListElement, node: MergeNode) -> bool:
+    """Check whether `node` is the element's terminator, a comment on its line, or a Python attribute's docstring."""
     if not node.raw.is_named:
         return node.text in {b";", b",", b":"}
     if _is_annotation(node):

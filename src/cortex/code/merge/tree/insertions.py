@@ -1,4 +1,4 @@
-"""Whether, and in which order, elements that the two sides inserted at the same place can stand together."""
+"""Rules for combining and ordering elements that both sides inserted at the same position."""
 
 import re
 
@@ -30,7 +30,7 @@ def can_insert_both(ours: KeyedElements, theirs: KeyedElements, rule: ListRule) 
 
 
 def order_insertions(ours: KeyedElements, theirs: KeyedElements) -> list[ElementKey]:
-    """Ours first, except for those of theirs that the language requires to stand higher. Each side keeps its order."""
+    """Put ours first, except for elements of theirs that the language requires earlier. Each side keeps its order."""
     order: list[ElementKey] = []
     waiting = list(reversed(theirs))
     for key, element in ours.items():
@@ -41,12 +41,12 @@ def order_insertions(ours: KeyedElements, theirs: KeyedElements) -> list[Element
 
 
 def _rank(node: MergeNode) -> int:
-    """Lower ranks stand higher in the file."""
+    """Return a node's sort rank. Lower ranks come earlier in the file."""
     if is_file_header(node):
         return -1
     if node.kind == "future_import_statement":
         return 0
-    if node.kind == "namespace_definition" and not node.find_field("body"):  # PHP's, which holds all below it.
+    if node.kind == "namespace_definition" and not node.find_field("body"):  # In PHP, this contains all later code.
         has_earlier = node.parent and node.parent.find_child(node.kind) is not node
         return 3 if has_earlier else 0
     if node.parent and node.parent.kind == "modifiers" and b"\n" in node.following_space:
@@ -59,7 +59,7 @@ def _rank(node: MergeNode) -> int:
 
 
 def _are_order_free(inserted: KeyedElements, rule: ListRule) -> bool:
-    """Loose comments go along with the code that they were inserted with."""
+    """Check whether the order of all inserted elements is irrelevant. Comments inserted along with code are ignored."""
     code = {key: element for key, element in inserted.items() if not element.main.is_comment}
     return all(_is_order_free(key, element, rule) for key, element in (code or inserted).items())
 
@@ -87,7 +87,7 @@ def _mentions_value(users: KeyedElements, definers: KeyedElements) -> bool:
 
 
 def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
-    """Whether a value or a base class names a declaration of the other side, which may then come too late."""
+    """Check whether a value or base class refers to a declaration of the other side, which might end up after it."""
     names = {read_name(element.main) for element in definers.values()}
     declarations = (unwrap_declaration(element.main) for element in users.values())
     pending = [
@@ -103,16 +103,16 @@ def _needs_declaration(users: KeyedElements, definers: KeyedElements) -> bool:
 
 
 def _is_order_significant(element: ListElement) -> bool:
-    """Whether its order among others of its kind matters: an initializer, a bare import, a positional field."""
+    """Check whether an element's order matters, as for an initializer, a bare import or a positional field."""
     node = element.main
-    if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # Whether it may be the base class.
+    if node.parent and node.parent.kind in kinds.SUPERTYPE_LISTS:  # Order matters if it may be the base class.
         return element.gap is None or node.find_child("constructor_invocation") is not None
     is_bare_import = node.kind == "import_statement" and node.children[1].field == "source"
     return is_bare_import or node.kind in kinds.INITIALIZERS or is_positional_field(node) or is_file_header(node)
 
 
 def _shadows_overload(first: KeyedElements, second: KeyedElements) -> bool:
-    """TypeScript takes the first signature that fits, so one that accepts anything hides those below it."""
+    """Check whether a catch-all signature could hide another overload. TypeScript uses the first one that matches."""
     names = {read_name(element.main) for element in second.values()}
     signatures = (element.main for element in first.values() if element.kind == "method_signature")
     return any(read_name(node) in names and _CATCH_ALL_TYPE.search(read_overload(node)) for node in signatures)

@@ -19,10 +19,10 @@ IMPORTS = parse_kinds("""
     import_statement import_from_statement import_declaration use_declaration import_spec using_directive
     namespace_use_declaration import preproc_include
 """)
-# A similar import is another import, never an edited one.
+# These match only if identical. A similar import is a different import, never an edited one.
 MATCHED_EXACTLY = IMPORTS | {"import_specifier", "namespace_use_clause", "identifier"}
 
-# Both sides may insert these at the same place of a module.
+# Both sides may insert nodes of these kinds at the same position in a module.
 DECLARATIONS = (IMPORTS - {"import_spec"}) | parse_kinds("""
     function_definition class_definition decorated_definition future_import_statement
     function_declaration generator_function_declaration class_declaration abstract_class_declaration
@@ -38,7 +38,7 @@ DECLARATIONS = (IMPORTS - {"import_spec"}) | parse_kinds("""
     trait_declaration object_declaration type_alias method class module singleton_method
 """)
 
-# The sides may change different children of these. In other nodes that is only proposed.
+# Edits to different children of these nodes are merged. In other nodes, such a merge is only proposed.
 MERGED_BY_CHILD = DECLARATIONS | parse_kinds("""
     variable_declarator superclass super_interfaces type_spec struct_type import_clause scoped_use_list attribute
     attribute_item annotation assignment expression_statement document stream block_node pair block_mapping_pair
@@ -47,20 +47,20 @@ MERGED_BY_CHILD = DECLARATIONS | parse_kinds("""
     public_field_definition field_definition class_heritage property_signature method_signature function_declarator
 """)
 
-# These are evaluated where they stand, so one that mentions another has to follow it.
+# These are evaluated in file order, so one that mentions another must come after it.
 VALUE_DECLARATIONS = parse_kinds("""
     expression_statement lexical_declaration variable_declaration field_declaration public_field_definition
     property_declaration const_item static_item var_declaration const_declaration declaration field_definition
     assignment
 """)
 
-# Their place matters even in a list that is otherwise order-free.
+# The position of these nodes matters even in an unordered list.
 SPREADS = parse_kinds("jsx_expression rest_pattern base_field_initializer remaining_field_pattern")
 
-# These run where they stand, for their effects.
+# These run in file order, for their side effects.
 INITIALIZERS = parse_kinds("static_initializer class_static_block anonymous_initializer block")
 
-# Of C# and Kotlin: any number of interfaces, and at most one class.
+# Supertype lists in C# and Kotlin, which have any number of interfaces and at most one class.
 SUPERTYPE_LISTS = parse_kinds("base_list delegation_specifiers")
 
 ENUM_BODIES = parse_kinds("""

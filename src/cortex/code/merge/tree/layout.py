@@ -14,9 +14,9 @@ _BROKEN_GAP = re.compile(rb"([,;]?)\n(?:[ \t]*\n)*([ \t]*)")
 
 
 class MergedElement(NamedTuple):
-    """An element of the result. Without a `gap` it gets the one that is usual in its list.
+    """An element of the result. If `gap` is None, the list's most common gap is used.
 
-    `line_breaks` is their number in a gap that has any, and no comment.
+    `line_breaks` overrides the number of line breaks in a gap that has at least one and contains no comment.
     """
 
     text: bytes
@@ -30,7 +30,7 @@ def copy_element(element: ListElement) -> MergedElement:
 
 
 def merge_layout(texts: Three[bytes]) -> bytes:
-    """Merge text between elements. A change of white space gives way to any other change."""
+    """Merge the text between elements. Any other change wins over a change of white space."""
     if (merged := texts.merge_trivially()) is not None:
         return merged
     base, ours, theirs = texts.map(strip_layout)
@@ -42,7 +42,7 @@ def merge_layout(texts: Three[bytes]) -> bytes:
 
 
 def merge_gaps(gaps: Three[bytes | None]) -> bytes | None:
-    """As `merge_layout`, where a version may lack the text."""
+    """Merge like `merge_layout`, but allow the text to be missing in some versions."""
     base, ours, theirs = gaps
     if base is None or ours is None or theirs is None:
         return theirs if ours is None else ours
@@ -52,7 +52,7 @@ def merge_gaps(gaps: Three[bytes | None]) -> bytes | None:
 def join_elements(
     elements: list[MergedElement], lists: Three[ElementList], separator: bytes, layout_side: Side | None = None
 ) -> bytes:
-    """The text of the merged list. `layout_side` laid the list out anew, and its gaps are the usual ones."""
+    """Return the text of the merged list. `layout_side` is the side that reformatted it, whose gaps are preferred."""
     if not elements:
         return _write_empty_list(lists)
     head = merge_gaps(lists.map(lambda each: each.head if each.elements else None))
@@ -108,7 +108,7 @@ def _complete_gap(element: MergedElement, usual: bytes, separator: bytes) -> byt
 
 
 def _terminate_member(member: MergedElement, gap: bytes, lists: Three[ElementList]) -> bytes:
-    """The last member of a TypeScript type may lack the `;` or `,` that it needs once another follows it."""
+    """Add the `;` or `,` that the last member of a TypeScript type needs once another member follows it."""
     is_usual = all(each.text.endswith((b";", b",")) for side in lists[1:] for each in side.elements[:-1])
     may_omit = b"//" in member.text or not is_usual or all(len(side.elements) < 2 for side in lists[1:])
     if (b"\n" in gap and may_omit) or gap.strip() or member.text.endswith((b";", b",", b"*/")):

@@ -1,4 +1,4 @@
-"""Which nodes of each language are lists, and whether the order of their elements matters."""
+"""Tables of the nodes that are lists in each language, and of whether their order matters."""
 
 from collections.abc import Callable
 from typing import Literal, NamedTuple
@@ -9,7 +9,11 @@ from cortex.code.merge.tree.nodes import MergeNode
 
 
 class ListRule(NamedTuple):
-    """In a `set` and in `modifiers` every element is order-free, in `declarations` and `keywords` only those are."""
+    """The merge mode and separator of a list.
+
+    In `set` and `modifiers` mode, no element's order matters. In `declarations` mode that holds only for declarations,
+    and in `keywords` mode only for keyword arguments.
+    """
 
     mode: Literal["set", "modifiers", "declarations", "keywords", "ordered"]
     separator: bytes = b""
@@ -41,13 +45,13 @@ def _choose_for_body(node: MergeNode) -> ListRule:
 
 
 def _choose_for_conditional(node: MergeNode) -> ListRule | None:
-    """An include guard holds the declarations of its file."""
+    """Treat an include guard as a list of declarations."""
     is_guard = node.parent and node.parent.parent is None and node.find_child("#ifndef")
     return _DECLARATIONS if is_guard and not node.find_field("alternative") else None
 
 
 def _choose_for_literal(node: MergeNode) -> ListRule:
-    """An object or initializer is a set only if each entry has a key."""
+    """Treat an object or initializer as a set only if each entry has a key."""
     entries = (child for child in node.children if child.is_code)
     has_keys = all(entry.kind != "identifier" and read_name(entry) is not None for entry in entries)
     return _COMMA_SET if has_keys else _COMMA_LIST
@@ -59,12 +63,12 @@ def _choose_for_python_list(node: MergeNode) -> ListRule:
 
 
 def _choose_for_ruby_arguments(node: MergeNode) -> ListRule:
-    """`**options` overrides the keys before it, and is overridden by those behind it."""
+    """Treat arguments as ordered if they include `**options`, since later keys override earlier ones."""
     return _COMMA_LIST if node.find_child("hash_splat_argument") else _ARGUMENTS
 
 
 def _choose_for_kotlin_supertypes(node: MergeNode) -> ListRule | None:
-    """In `class A : B by b { }` the grammar takes the body of the class for a part of the last supertype."""
+    """Skip `class A : B by b { }`, in which the grammar mistakes the class body for a part of the last supertype."""
     return None if node.text.endswith(b"}") else _COMMA_SET
 
 
@@ -85,7 +89,7 @@ def _choose_for_toml_array(node: MergeNode) -> ListRule:
     return _COMMA_LIST
 
 
-# A rule, or a function that chooses one from the node's place, and the kinds of nodes that it is for.
+# Maps a rule, or a function that chooses one from the node's context, to the node kinds that it applies to.
 _Table = dict[ListRule | Callable[[MergeNode], ListRule | None], str]
 
 _SCRIPT: _Table = {
@@ -131,7 +135,7 @@ _TABLES: dict[str, _Table] = {
         _COMMA_LIST: "element_value_array_initializer argument_list formal_parameters array_initializer "
         "type_arguments type_parameters",
     },
-    # A `const` group is absent on purpose: with iota the place of a constant is its value.
+    # `const` groups are omitted on purpose: with iota, a constant's position determines its value.
     "go": {
         _DECLARATIONS: "source_file",
         _MEMBERS: "import_spec_list field_declaration_list interface_type var_spec_list type_declaration",
@@ -206,6 +210,6 @@ _RULES = {
 
 
 def find_list_rule(node: MergeNode) -> ListRule | None:
-    """None for a node that is not a list."""
+    """Return the merge rule for a list node, or None if the node is not a list."""
     rule = _RULES.get((node.language, node.kind))
     return rule(node) if callable(rule) else rule

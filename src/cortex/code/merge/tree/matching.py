@@ -1,4 +1,4 @@
-"""Finding the same element in the three versions of an order-free list: by name, by similarity, by place."""
+"""Matching of elements across the three versions of an unordered list, by name, similarity and position."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ _PROPERTIES = parse_kinds("""
 
 
 class ElementKey(NamedTuple):
-    """Where a version has a name more than once, `repetition` tells the elements apart by text and count."""
+    """The identity of an element. If a name is repeated, `repetition` distinguishes elements by text and count."""
 
     category: str
     name: bytes
@@ -36,7 +36,7 @@ KeyedElements = dict[ElementKey, ListElement]
 
 
 def match_elements(lists: Three[ElementList], rule: ListRule) -> Three[KeyedElements]:
-    """Each version's elements in order. One that a side renamed or rewrote has the key that it has in the base."""
+    """Return each version's elements by key, in order. A renamed or rewritten element keeps its key from the base."""
     base, *sides = key_elements(lists, rule)
     if rule.mode != "modifiers":
         for match in (_match_by_similarity, _match_by_place):
@@ -52,7 +52,7 @@ def key_elements(lists: Sequence[ElementList], rule: ListRule) -> list[KeyedElem
 
 
 def group_by_predecessor(keys: list[ElementKey], anchors: set[ElementKey]) -> dict[ElementKey | None, list[ElementKey]]:
-    """The keys that are not anchors, under the nearest anchor before them."""
+    """Group the keys that are not anchors by the nearest anchor before them."""
     groups: dict[ElementKey | None, list[ElementKey]] = {}
     anchor = None
     for key in keys:
@@ -93,7 +93,7 @@ def _key_element(element: ListElement) -> ElementKey:
 
 
 def _categorize(node: MergeNode) -> str:
-    """Kinds that share a namespace get one category."""
+    """Return a node's category. Kinds that share a namespace have the same category."""
     inner = unwrap_declaration(node).kind
     is_exported = inner in {"function_declaration", "class_declaration"} and not node.find_child("default")
     kind = inner if is_exported else node.kind
@@ -106,7 +106,7 @@ def _categorize(node: MergeNode) -> str:
 
 def _adopt_keys(side: KeyedElements, base_keys: dict[ElementKey, ElementKey], other: KeyedElements) -> KeyedElements:
     allowed = {new: old for new, old in base_keys.items() if old.category != "unnamed" or new.category == "unnamed"}
-    # If the other side has the new element beside the old one, they are two elements.
+    # If the other side has both the new element and the old one, they are different elements.
     allowed = {new: old for new, old in allowed.items() if not (new in other and old in other)}
     return {allowed.get(key, key): element for key, element in side.items()}
 
@@ -114,7 +114,7 @@ def _adopt_keys(side: KeyedElements, base_keys: dict[ElementKey, ElementKey], ot
 def _may_match(old: ListElement, new: ListElement) -> bool:
     values = {read_scalar(old.main), read_scalar(new.main)} - {None}
     if len(values) > 1 and read_name(old.main) != read_name(new.main):
-        return False  # Another key with another value: only the punctuation is similar.
+        return False  # Both key and value differ, so only the punctuation is similar.
     return old.kind == new.kind and old.kind not in MATCHED_EXACTLY and not old.main.is_comment
 
 
@@ -142,7 +142,7 @@ def _match_by_similarity(base: KeyedElements, side: KeyedElements) -> dict[Eleme
 
 
 def _match_by_place(base: KeyedElements, side: KeyedElements) -> dict[ElementKey, ElementKey]:
-    """Pair the only removed element with the only added one behind the same neighbour."""
+    """Match a removed element with an added one, if they are the only ones after the same neighbour."""
     common = base.keys() & side.keys()
     additions = group_by_predecessor(list(side), common)
     matches = {}

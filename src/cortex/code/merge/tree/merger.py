@@ -1,4 +1,4 @@
-"""Walks three trees from the root and chooses the rule for each node that both sides changed."""
+"""The tree merger, which walks three syntax trees and chooses a rule for each node that both sides changed."""
 
 from itertools import pairwise
 
@@ -21,7 +21,7 @@ from cortex.code.merge.versions import Three, Unmergeable, VersionName
 
 
 class TreeMerger:
-    """A merge that is clean or raises Unmergeable. With `is_proposal` it also applies the less certain rules."""
+    """A merger that succeeds cleanly or raises Unmergeable. `is_proposal` also enables the less certain rules."""
 
     def __init__(self, *, is_proposal: bool = False) -> None:
         self.is_proposal = is_proposal
@@ -68,7 +68,7 @@ class TreeMerger:
         return self._merge_fixed_shape(nodes, in_statement=in_statement)
 
     def _merge_decorated(self, nodes: Three[MergeNode]) -> bytes:
-        """A declaration got or lost `export` or its only decorators."""
+        """Merge a declaration that gained or lost `export` or all of its decorators."""
         inner = nodes.map(unwrap_declaration)
         prefix = nodes.map(lambda node: node.source[node.start : unwrap_declaration(node).start]).merge_trivially()
         ends_alike = all(outer.end == node.end for outer, node in zip(nodes, inner, strict=True))
@@ -79,7 +79,7 @@ class TreeMerger:
     def _merge_list(self, nodes: Three[MergeNode], rule: ListRule, *, in_statement: bool) -> bytes:
         if rule.mode != "ordered":
             if not nodes.map(find_list_rule).are_equal():
-                raise Unmergeable("order", "one side added an entry whose place matters, and both changed the list")
+                raise Unmergeable("order", "one side added an entry whose position matters, and both changed the list")
             lists = nodes.map(lambda node: split_list(node, rule))
             if rule.mode != "keywords" or lists.map(_list_positional).are_equal():
                 return merge_unordered(self, lists, rule)
@@ -89,7 +89,7 @@ class TreeMerger:
         return merge_ordered(self, lists, rule.separator, in_statement=in_statement)
 
     def _merge_fixed_shape(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
-        """A declaration is tried by child and then by lines, anything else by lines and then by child."""
+        """Merge a node that is not a list. For a declaration try by child first, and for other nodes by lines first."""
         in_statement = in_statement or not _has_independent_children(nodes)
         if in_statement and (merged := self._merge_by_lines(nodes)) is not None:
             return merged
@@ -98,7 +98,7 @@ class TreeMerger:
                 raise refuse_node(nodes.base)
             return merge_children(self, nodes, in_statement=in_statement)
         except Unmergeable as refusal:
-            # Of an element that both sides added in different places, the lines would keep both versions.
+            # If both sides added an element in different places, a line merge would keep both versions.
             if in_statement or refusal.kind == "both_added" or (merged := self._merge_by_lines(nodes)) is None:
                 raise
             return merged
@@ -110,7 +110,7 @@ class TreeMerger:
         merged = merge_lines(texts)
         if merged is not None or nodes.base.language in {"markdown", "yaml", "sql"}:
             return merged
-        # The first line gets its indentation back, unless the node starts within that line.
+        # Restore the first line's indentation, unless the node starts in the middle of that line.
         prefixes = nodes.map(lambda node: None if node.line_prefix.strip() else node.line_prefix)
         prefix = prefixes.base or b""
         merged = merge_wrapped(texts.map(lambda text: prefix + text)) if prefixes.are_equal() else None
@@ -120,7 +120,7 @@ class TreeMerger:
         return merged.removeprefix(prefix)
 
     def _merge_leading(self, elements: Three[ListElement]) -> bytes:
-        """The comments and attributes above an element: as text, else one by one, as for Rust's `derive`."""
+        """Merge the comments and attributes above an element as text, or else one by one, as for Rust's `derive`."""
         try:
             return _merge_attached(elements.map(lambda each: each.main.source[each.start : each.main.start]))
         except Unmergeable:
@@ -139,13 +139,13 @@ class TreeMerger:
             elif united := unite_sets(keyed.ours[key], keyed.theirs[key]):
                 parts.append(united)
             else:
-                raise Unmergeable("both_added", "both sides added the same attribute, differently")
+                raise Unmergeable("both_added", "both sides added different versions of the same attribute")
             parts.append(node.source[node.end : following.start])
         return b"".join(parts)
 
 
 class SettlingMerger(TreeMerger):
-    """A merge that goes on where `clean` refuses: it takes `winner` there and records the refusal."""
+    """A merger that continues after a conflict: it records the refusal and takes the version `winner`."""
 
     def __init__(self, clean: TreeMerger, winner: VersionName) -> None:
         super().__init__()
@@ -154,33 +154,33 @@ class SettlingMerger(TreeMerger):
         self.refusals: list[tuple[Unmergeable, Places]] = []
 
     def merge_nodes(self, nodes: Three[MergeNode], *, in_statement: bool = False) -> bytes:
-        # The clean merge comes first because a rule further up may succeed where one further down refuses.
+        # Try the clean merge first, because a rule for a parent node may succeed where a rule for its child fails.
         try:
             return self._clean.merge_nodes(nodes, in_statement=in_statement)
         except Unmergeable:
-            return self._settle_nodes(nodes, in_statement=in_statement)
+            return self._merge_or_take_winner(nodes, in_statement=in_statement)
 
     def settle(self, refusal: Unmergeable, places: Places) -> VersionName:
         self.refusals.append((refusal, places))
         return self._winner
 
-    def _settle_nodes(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
+    def _merge_or_take_winner(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
         try:
             return self._apply_rules(nodes, in_statement=in_statement)
         except Unmergeable as refusal:
             winner = self.settle(refusal, nodes.map(lambda node: [node]))
         texts = nodes.map(lambda node: node.text)
-        # If the lines merge cleanly, they do not show the conflict: then it is the whole node.
+        # A clean line merge would hide the conflict, so in that case the whole node is the conflict.
         return settle_lines(texts, winner) if merge_lines(texts) is None else texts.get(winner)
 
 
 def _has_independent_children(nodes: Three[MergeNode]) -> bool:
     base = nodes.base
-    if base.language == "python" and base.kind == "attribute":  # `a.b`, where other grammars mean an annotation.
+    if base.language == "python" and base.kind == "attribute":  # In Python this kind is `a.b`, not an annotation.
         return False
     if base.kind == "arrow_function":
         return base.find_child("statement_block") is not None
-    # Nothing tells a renamed key from another key with the same plain value.
+    # A renamed key cannot be distinguished from a different key with the same scalar value.
     if read_scalar(base) and not nodes.map(lambda node: node.children[0].text.strip(b"\"'")).are_equal():
         return False
     return base.kind in MERGED_BY_CHILD
@@ -188,7 +188,7 @@ def _has_independent_children(nodes: Three[MergeNode]) -> bool:
 
 def _has_matchable_children(nodes: Three[MergeNode]) -> bool:
     counts = nodes.map(lambda node: len(node.children))
-    if nodes.base.language == "markdown":  # Only its top sections, and they are known only by their place.
+    if nodes.base.language == "markdown":  # Only top-level sections are matched, by position.
         return nodes.base.parent is None and counts.are_equal() and all(counts)
     return nodes.base.language != "sql" and all(counts)
 
@@ -206,7 +206,7 @@ def _list_positional(arguments: ElementList) -> list[bytes]:
 
 
 def _key_annotations(nodes: list[MergeNode]) -> dict[tuple[bytes, int, int], MergeNode]:
-    """Comments and attributes by their name, by how many have that name, and by their place among those."""
+    """Key comments and attributes by their name, the number with that name, and their position among those."""
     names = [read_name(node.find_child("attribute")) or node.kind.encode() for node in nodes]
     return {(name, names.count(name), names[:place].count(name)): nodes[place] for place, name in enumerate(names)}
 

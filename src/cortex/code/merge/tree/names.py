@@ -24,7 +24,7 @@ _NAMED_BY_TEXT = ("qualified_identifier", "template_function", "destructor_name"
 
 
 def read_name(node: MergeNode | None) -> bytes | None:
-    """None for a node that is recognised by its text."""
+    """Return the name that identifies a node, or None if the node is identified by its text."""
     if node is None or node.is_comment:
         return None
     if node.kind == "string":
@@ -35,7 +35,7 @@ def read_name(node: MergeNode | None) -> bytes | None:
 
 
 def unwrap_declaration(node: MergeNode) -> MergeNode:
-    """The declaration without its decorators or `export`."""
+    """Return the declaration without its decorators or `export`."""
     is_wrapper = node.kind in {"decorated_definition", "export_statement"}
     return (node.find_field("definition", "declaration") if is_wrapper else None) or node
 
@@ -45,13 +45,13 @@ def is_keyword_argument(node: MergeNode) -> bool:
 
 
 def is_prototype(node: MergeNode) -> bool:
-    """Whether a declaration of C or C++ is that of a function."""
+    """Check whether a C or C++ declaration declares a function."""
     inner = node.find_child("function_declarator") or node.find_field("declarator")
     return inner is not None and (inner.kind == "function_declarator" or is_prototype(inner))
 
 
 def read_scalar(entry: MergeNode) -> bytes | None:
-    """The value of a key or a Python assignment, if it is as plain as a number or a string."""
+    """Return the value of a key or Python assignment if it is a scalar, such as a number or a string."""
     if entry.kind not in kinds.KEYED_ENTRIES and entry.kind != "assignment" and not is_keyword_argument(entry):
         return None
     value = next(child for child in reversed(entry.children) if not child.is_comment)
@@ -59,7 +59,7 @@ def read_scalar(entry: MergeNode) -> bytes | None:
 
 
 def read_overload(node: MergeNode) -> bytes:
-    """The parameter types that tell overloads apart, in the languages that have them."""
+    """Return the parameter types that distinguish overloads, in the languages that have them."""
     if node.kind == "template_declaration":
         return read_overload(node.children[-1]) + strip_layout(node.read_field("parameters"))
     if node.language in kinds.SCRIPT_LANGUAGES and node.kind == "function_declaration":
@@ -109,7 +109,7 @@ def _name_variable(node: MergeNode) -> bytes | None:
 
 
 def _name_import(node: MergeNode) -> bytes | None:
-    """An import of a list of names is named by its source, so that the lists are merged."""
+    """Name an import of several names by its source module, so that the lists of names are merged."""
     if (source := node.read_field("source")) and (clause := node.find_child("import_clause")):
         namespace = b" *" if clause.find_child("namespace_import") else b""
         return b"import " + source + namespace + (b" type" if node.find_child("type") else b"")
@@ -125,7 +125,7 @@ def _name_import(node: MergeNode) -> bytes | None:
 
 
 def _name_function(node: MergeNode) -> bytes | None:
-    """A Kotlin extension and a Ruby class method are named with their receiver."""
+    """Return a function's name, including the receiver of a Kotlin extension or a Ruby class method."""
     name, dot = node.find_field("name"), node.find_child(".")
     if name and dot:
         return node.children[node.children.index(dot) - 1].text + b"." + name.text
@@ -133,7 +133,7 @@ def _name_function(node: MergeNode) -> bytes | None:
 
 
 def _name_requirement(string: MergeNode) -> bytes | None:
-    """A dependency in pyproject.toml is named by its package and its environment marker."""
+    """Name a dependency in pyproject.toml by its package and its environment marker."""
     pair = string.parent and string.parent.parent
     if string.language != "toml" or not pair or pair.children[0].text in {b"keywords", b"classifiers", b"dynamic"}:
         return None

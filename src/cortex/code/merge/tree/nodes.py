@@ -1,4 +1,4 @@
-"""Syntax nodes as the merge sees them: strings and comments are atoms, and no node ends in blank lines."""
+"""Syntax nodes adapted for merging: strings and comments are leaves, and no node ends in blank lines."""
 
 import re
 from bisect import bisect_right
@@ -42,17 +42,17 @@ class MergeNode:
 
     @property
     def is_code(self) -> bool:
-        """Whether it is neither punctuation, a keyword nor a comment."""
+        """True unless the node is punctuation, a keyword or a comment."""
         return self.raw.is_named and not self.is_comment
 
     @property
     def line_prefix(self) -> bytes:
-        """What stands before the node on its first line."""
+        """The text before the node on its first line."""
         return self.source[self.source.rfind(b"\n", 0, self.start) + 1 : self.start]
 
     @property
     def following_space(self) -> bytes:
-        """The white space behind the node."""
+        """The white space after the node."""
         match = _SPACE.match(self.source, self.end)
         return match[0] if match else b""
 
@@ -65,7 +65,7 @@ class MergeNode:
         return self._children
 
     def find_field(self, *fields: str) -> "MergeNode | None":
-        """The child in the first of these fields that the node has."""
+        """Return the child in the first of these fields that the node has."""
         return next((child for field in fields for child in self.children if child.field == field), None)
 
     def read_field(self, *fields: str) -> bytes:
@@ -82,7 +82,7 @@ class MergeNode:
             node = node.parent
 
     def descend_to(self, offset: int) -> Iterator["MergeNode"]:
-        """The descendants that contain a byte, outermost first."""
+        """Yield the descendants that contain a byte offset, outermost first."""
         node = self
         while place := bisect_right(node.children, offset, key=lambda child: child.start):
             node = node.children[place - 1]
@@ -91,7 +91,7 @@ class MergeNode:
             yield node
 
     def adopt_comment(self, comment: Node) -> None:
-        """Make the comment above the node its first child. Only before the children are read."""
+        """Make the comment above the node its first child. Call this before `children` is first read."""
         self._adopted, self.start = [comment, *self._adopted], comment.start_byte
 
     def _is_atom(self) -> bool:

@@ -41,7 +41,7 @@ def _merge_stretch(context: MergeContext, kind: ChunkKind, stretch: Three[list[L
 
 
 def _merge_pairs(context: MergeContext, rows: list[Three[ListElement]]) -> list[bytes]:
-    """Merge a conflicting stretch element by element. For more than one element that is only a proposal."""
+    """Merge a conflicting range element by element. A range of several elements is merged only as a proposal."""
     if not rows or (len(rows) > 1 and not context.is_proposal) or not all(map(_is_same_element, rows)):
         raise Unmergeable("both_changed", "both sides changed the same or adjacent lines")
     base, *sides = rows[0].map(lambda element: _read_identity(element.main))
@@ -61,7 +61,7 @@ def _is_same_element(row: Three[ListElement]) -> bool:
 
 
 def _read_identity(item: MergeNode) -> set[bytes]:
-    """The entries `id` and `name` of an object in a list."""
+    """Return the `id` and `name` entries of an object in a list."""
     while item.kind in {"block_sequence_item", "block_node", "flow_node"}:
         item = item.children[-1]
     entries = (child for child in item.children if child.kind in KEYED_ENTRIES)

@@ -1,4 +1,4 @@
-"""Enums and records: where the position of a member is part of its meaning."""
+"""Rules for enums and records, in which the position of a member is part of its meaning."""
 
 import re
 from collections.abc import Iterator
@@ -14,7 +14,7 @@ _FIELD_CALL = re.compile(rb"(\w+\.)?(field|Field|ib)\(")
 
 
 def list_enum_values(body: MergeNode) -> Iterator[tuple[bytes, bytes | int]]:
-    """The name and value of each member whose value can be told. Nothing if `body` is not that of an enum."""
+    """Yield the name and value of each enum member whose value is known. Yield nothing if `body` is not an enum."""
     if _ENUM_CLASS.search(_read_class_head(body)):
         for member in filter(None, (child.find_child("assignment") for child in body.children)):
             if (text := member.read_field("right")) and not text.endswith(b")"):
@@ -29,7 +29,7 @@ def list_enum_values(body: MergeNode) -> Iterator[tuple[bytes, bytes | int]]:
 
 
 def list_misplaced_fields(body: MergeNode) -> Iterator[bytes]:
-    """Required fields behind one with a default, and fields behind C's flexible array."""
+    """Yield required fields that follow a field with a default, and fields that follow a flexible array in C."""
     is_closed = False
     for member in body.children if body.kind == "field_declaration_list" or _is_record(body) else ():
         if is_closed and (member.kind == "field_declaration" or is_required_field(member)):
@@ -38,17 +38,17 @@ def list_misplaced_fields(body: MergeNode) -> Iterator[bytes]:
 
 
 def is_required_field(member: MergeNode) -> bool:
-    """Whether it is a field of a Python record that cannot follow one with a default."""
+    """Check whether a member is a Python record field without a default."""
     return bool(_find_field(member) and not _has_default(member) and member.parent and _is_record(member.parent))
 
 
 def is_record_field(member: MergeNode) -> bool:
-    """Whether it is a field of a Python record whose constructor takes it by position."""
+    """Check whether a member is a Python record field that the constructor accepts by position."""
     return bool(_find_field(member) and member.parent and _is_record(member.parent))
 
 
 def is_positional_field(member: MergeNode) -> bool:
-    """Whether it is a field of a type that declares its order: a named tuple, or a packed or `repr(C)` struct."""
+    """Check whether a member belongs to a type with a fixed order: a named tuple, or a packed or `repr(C)` struct."""
     body = member.parent
     if body is None or body.parent is None:
         return False
@@ -63,7 +63,7 @@ def is_positional_field(member: MergeNode) -> bool:
 
 
 def belongs_last(member: MergeNode) -> bool:
-    """Whether it is a flexible array, the methods of an enum, or an enum member whose value renumbers the next."""
+    """Check whether a member must come last: a flexible array, an enum's methods, or an explicit enum value."""
     if member.parent is None or member.parent.kind not in ENUM_BODIES:
         return _is_flexible_array(member)
     if member.language in {"java", "kotlin"}:
@@ -99,7 +99,7 @@ def _parse_value(text: bytes) -> bytes | int:
 
 
 def _read_class_head(body: MergeNode) -> bytes:
-    """The decorators, name and bases of the Python class with this body."""
+    """Return the decorators, name and bases of the Python class with this body."""
     if body.field != "body" or body.parent is None or body.parent.kind != "class_definition":
         return b""
     outer = body.parent.parent

@@ -1,4 +1,4 @@
-"""Blank lines and headings between elements of an order-free list that become neighbours in the merge."""
+"""Blank lines and headings between elements of an unordered list that become neighbours in the merge."""
 
 from itertools import pairwise, permutations
 
@@ -17,7 +17,7 @@ _Successors = dict[ElementKey, ElementKey]
 def space_elements(
     order: list[ElementKey], keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
 ) -> list[MergedElement]:
-    """The merged elements in order. Neighbours are as far apart as on the side that has them next to each other."""
+    """Return the merged elements in order. Neighbours keep the spacing of the side on which they are adjacent."""
     successors = keyed.map(lambda version: dict(pairwise(version)))
     spaced = [merged[key] for key in order[:1]]
     for previous, key in pairwise(order):
@@ -36,7 +36,7 @@ def space_elements(
 def drop_repeated_headings(
     order: list[ElementKey], keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
 ) -> None:
-    """Where both sides inserted between a comment and its element, keep the comment above the first insertion."""
+    """If both sides inserted between a comment and its element, keep the comment only above the first insertion."""
     inserted: list[ElementKey] = []
     for key in order:
         if key not in keyed.base:
@@ -52,7 +52,7 @@ def drop_repeated_headings(
 def _choose_line_breaks(
     previous: ElementKey, key: ElementKey, keyed: Three[KeyedElements], successors: Three[_Successors]
 ) -> int | None:
-    """For two elements that each come from another side: from the space below the first and above the second."""
+    """Choose the spacing of two elements from different sides, from the gaps below the first and above the second."""
     for upper, lower in permutations(_SIDES):
         first, second = keyed.get(upper).get(previous), keyed.get(lower).get(key)
         if first is None or second is None:
@@ -69,7 +69,7 @@ def _choose_line_breaks(
 
 
 def _count_line_breaks(version: KeyedElements, key: ElementKey | None) -> int | None:
-    """Those above an element; None if it is the first or the version lacks it."""
+    """Count the line breaks above an element. Return None if it is the first or is missing from the version."""
     gap = version[key].gap if key and key in version else None
     return None if gap is None else gap.count(b"\n")
 

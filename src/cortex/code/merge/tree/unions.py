@@ -1,4 +1,4 @@
-"""Uniting two lists that the base lacks and both sides added, such as `throws` or the names of a new import."""
+"""Unions of two lists that both sides added, such as `throws` clauses or the names of a new import."""
 
 from cortex.code.merge.tokens import strip_layout
 from cortex.code.merge.tree.elements import split_list
@@ -9,7 +9,7 @@ from cortex.code.merge.tree.matching import key_elements
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.versions import Three
 
-# These have nothing to merge but the one list inside them.
+# These nodes only wrap a single list, so merging them means merging that list.
 _WRAPPERS = parse_kinds("""
     super_interfaces extends_interfaces class_heritage import_statement import_clause import_declaration
     use_declaration scoped_use_list namespace_use_declaration attribute_item attribute
@@ -17,7 +17,7 @@ _WRAPPERS = parse_kinds("""
 
 
 def unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
-    """Ours, extended by the elements that only theirs has. None if they are not sets, or disagree on an element."""
+    """Return ours plus the elements that only theirs has, or None if they are not sets or an element differs."""
     if ours.kind != theirs.kind or ours.kind in SUPERTYPE_LISTS:
         return None
     if ours.kind in _WRAPPERS:
@@ -29,7 +29,7 @@ def unite_sets(ours: MergeNode, theirs: MergeNode) -> bytes | None:
 
 
 def unite_alternatives(nodes: Three[MergeNode]) -> bytes | None:
-    """The union type, if each side added alternatives to what was a single type."""
+    """Return the combined union type if each side added alternatives to a single type, otherwise None."""
     for side in (nodes.ours, nodes.theirs):
         rule = find_list_rule(side) if side.kind == "union_type" else None
         if rule is None or nodes.base.text not in [each.text for each in split_list(side, rule).elements]:

@@ -25,7 +25,7 @@ def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: List
         for key in keyed.base | keyed.ours | keyed.theirs
         if (element := _combine(context, Three(*(version.get(key) for version in keyed)), lists))
     }
-    _settle_replacements(context, keyed, merged)
+    _check_replacements(context, keyed, merged)
     layout_side = _find_layout_side(keyed)
     if layout_side and rule.separator:
         merged |= {key: merged[key]._replace(gap=None) for key in merged.keys() - keyed.get(layout_side).keys()}
@@ -37,7 +37,7 @@ def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: List
 def _combine(
     context: MergeContext, versions: Three[ListElement | None], lists: Three[ElementList]
 ) -> MergedElement | None:
-    """What becomes of one element; None if it is gone."""
+    """Merge the versions of one element. Return None if it was deleted."""
     base, ours, theirs = versions
     survivor = ours or theirs
     if survivor is None:
@@ -59,11 +59,11 @@ def _combine(
 
 
 def _unite_imports(ours: ListElement, theirs: ListElement) -> bytes:
-    """Of two different new elements with one key, only imports from the same source can be joined."""
+    """Combine two different new elements with the same key. This works only for imports from the same source."""
     are_plain_imports = ours.kind in IMPORTS and len(ours.nodes) == len(theirs.nodes) == 1
     if are_plain_imports and (united := unite_sets(ours.main, theirs.main)):
         return united
-    raise Unmergeable("both_added", f"both sides added {_quote_element(ours)}, differently")
+    raise Unmergeable("both_added", f"both sides added different versions of {_quote_element(ours)}")
 
 
 def _quote_element(element: ListElement) -> str:
@@ -87,17 +87,17 @@ def _imports_everything(element: ListElement) -> bool:
     return element.kind in IMPORTS and b"*" in element.text and element.main.language not in SCRIPT_LANGUAGES
 
 
-def _settle_keys(
+def _choose_winning_keys(
     context: MergeContext, refusal: Unmergeable, keyed: Three[KeyedElements], keys: Three[list[ElementKey]]
 ) -> VersionName:
     elements = ([version[key] for key in chosen] for version, chosen in zip(keyed, keys, strict=True))
     return context.settle(refusal, Three(*elements))
 
 
-def _settle_replacements(
+def _check_replacements(
     context: MergeContext, keyed: Three[KeyedElements], merged: dict[ElementKey, MergedElement]
 ) -> None:
-    """Refuse where both sides removed an element and each put something else in its place."""
+    """Record a conflict for each element that both sides removed and replaced with different elements."""
     for key, element in keyed.base.items():
         if key in keyed.ours or key in keyed.theirs:
             continue
@@ -106,8 +106,8 @@ def _settle_replacements(
         rivals = Three([key], [new for new in ours if new not in theirs], [new for new in theirs if new not in ours])
         may_be_base_class = element.main.parent and element.main.parent.kind in SUPERTYPE_LISTS and element.gap is None
         if (rivals.ours and rivals.theirs) or (may_be_base_class and (rivals.ours or rivals.theirs)):
-            refusal = Unmergeable("both_changed", f"both sides replaced {_quote_element(element)}, differently")
-            winner = _settle_keys(context, refusal, keyed, rivals)
+            refusal = Unmergeable("both_changed", f"both sides replaced {_quote_element(element)} with different code")
+            winner = _choose_winning_keys(context, refusal, keyed, rivals)
             for loser in {*rivals.ours, *rivals.theirs} - {*rivals.get(winner)}:
                 merged.pop(loser, None)
             if winner == "base":
@@ -115,7 +115,7 @@ def _settle_replacements(
 
 
 def _find_replacements(removed: ElementKey, base: KeyedElements, side: KeyedElements) -> KeyedElements:
-    """What a side added between the remaining neighbours of a removed element."""
+    """Return the elements that a side added between the remaining neighbours of a removed element."""
     base_keys, side_keys = list(base), list(side)
     place = base_keys.index(removed)
     start = next((side_keys.index(key) + 1 for key in reversed(base_keys[:place]) if key in side), 0)
@@ -126,7 +126,7 @@ def _find_replacements(removed: ElementKey, base: KeyedElements, side: KeyedElem
 def _order_keys(
     context: MergeContext, keyed: Three[KeyedElements], alive: set[ElementKey], rule: ListRule
 ) -> Iterator[ElementKey]:
-    """Elements of both sides in the order of the side that reordered; any other behind its predecessor."""
+    """Yield shared keys in the order of the side that reordered them, and each other key after its predecessor."""
     anchors = alive & keyed.ours.keys() & keyed.theirs.keys()
     groups = keyed.map(lambda version: group_by_predecessor([key for key in version if key in alive], anchors))
     for anchor in [None, *(key for key in _choose_order(keyed, rule) if key in anchors)]:
@@ -138,9 +138,11 @@ def _order_keys(
         if not (ours and theirs) or can_insert_both(ours, theirs, rule):
             yield from order_insertions(ours, theirs)
         else:
-            refusal = Unmergeable("order", "both sides inserted code here that depends on its place or on the other's")
+            refusal = Unmergeable(
+                "order", "both sides inserted code here that depends on its position or on the other side's code"
+            )
             keys = keys._replace(base=[key for key in ours | theirs if key in keyed.base])
-            yield from keys.get(_settle_keys(context, refusal, keyed, keys))
+            yield from keys.get(_choose_winning_keys(context, refusal, keyed, keys))
 
 
 def _choose_order(keyed: Three[KeyedElements], rule: ListRule) -> KeyedElements:
@@ -153,14 +155,14 @@ def _choose_order(keyed: Three[KeyedElements], rule: ListRule) -> KeyedElements:
 
 
 def _find_layout_side(keyed: Three[KeyedElements]) -> Side | None:
-    ours, theirs = (_is_laid_out_anew(keyed.base, side) for side in (keyed.ours, keyed.theirs))
+    ours, theirs = (_is_reformatted(keyed.base, side) for side in (keyed.ours, keyed.theirs))
     if ours == theirs:
         return None
     return "ours" if ours else "theirs"
 
 
-def _is_laid_out_anew(base: KeyedElements, side: KeyedElements) -> bool:
-    if len(base) == 1:  # No gaps to compare, but the element may have got a line of its own.
+def _is_reformatted(base: KeyedElements, side: KeyedElements) -> bool:
+    if len(base) == 1:  # There are no gaps to compare, but the element may have moved to its own line.
         return any(
             base[key].main.line_prefix.strip() and side[key].main.line_prefix.isspace() for key in base if key in side
         )

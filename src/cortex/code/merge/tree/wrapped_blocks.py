@@ -12,10 +12,10 @@ from cortex.code.merge.versions import Three
 
 Lines = list[bytes]
 
-# These may open a string of several lines, in which indentation is content.
+# These may open a multi-line string, in which indentation is content.
 _MULTILINE_QUOTES = (b'"""', b"'''", b"`", b"<<", b'@"', b'r#"', b'R"')
 _EDIT_SIMILARITY_MIN = 0.5
-# What these do depends on the loop or function around them.
+# The effect of these statements depends on the enclosing loop or function.
 _JUMP = re.compile(rb"\b(?:return|break|continue|yield|await)\b|^next\b")
 _LOOP_OR_FUNCTION = re.compile(
     rb"\b(?:for|foreach|while|until|loop|do|switch|def|fn|fun|func|function)\b"
@@ -25,11 +25,11 @@ _OTHER_SIDE: dict[Side, Side] = {"ours": "theirs", "theirs": "ours"}
 
 
 class _Ambiguous(Exception):
-    """The place or the indentation of a line does not follow from the versions."""
+    """The position or indentation of a line cannot be determined from the versions."""
 
 
 def merge_wrapped(texts: Three[bytes]) -> bytes | None:
-    """The merged text, with edited lines shifted like those that they replace; None if that is ambiguous."""
+    """Merge the texts, indenting edited lines like those that they replace. Return None if that is ambiguous."""
     lines = texts.map(split_lines)
     if any(quote in text for text in texts for quote in _MULTILINE_QUOTES) or any(lines.map(_mixes_tabs_and_spaces)):
         return None
@@ -38,7 +38,7 @@ def merge_wrapped(texts: Three[bytes]) -> bytes | None:
 
 
 def _find_merged_side(lines: Three[Lines]) -> Lines | None:
-    """A side that is already the result of this rule: taking the other's edit out and merging it in gives it back."""
+    """Return a side that is already merged: removing the other side's edit and merging it again reproduces it."""
     for side, other in ((lines.ours, lines.theirs), (lines.theirs, lines.ours)):
         if not (_shifts_lines(lines.base + other, side) or _shifts_lines(lines.base, other)):
             continue
@@ -80,7 +80,7 @@ def _merge(lines: Three[Lines]) -> Lines | None:
 
 
 def _breaks_edit(stripped: Three[Lines], wrapper: Side) -> bool:
-    """Whether a side copied a line that the other edited, or added a loop or function while the other added a jump."""
+    """Check whether a side copied a line that the other edited, or added a loop or function and the other a jump."""
     editor = _OTHER_SIDE[wrapper]
     counts = stripped.map(Counter)
     copied_and_edited = (counts.get(wrapper) - counts.base) & (counts.base - counts.get(editor))
@@ -90,7 +90,7 @@ def _breaks_edit(stripped: Three[Lines], wrapper: Side) -> bool:
 
 
 def _adds_match(counts: Three[Counter[bytes]], side: Side, pattern: re.Pattern[bytes]) -> bool:
-    """Whether the lines that only this side added have a match that the lines which it removed lack."""
+    """Check whether the lines that only this side added match `pattern` more often than the lines that it removed."""
     own, other = counts.get(side), counts.get(_OTHER_SIDE[side])
     added, removed = (
         Counter(match for line in lines.elements() for match in pattern.findall(line))
@@ -100,7 +100,7 @@ def _adds_match(counts: Three[Counter[bytes]], side: Side, pattern: re.Pattern[b
 
 
 def _separate_wrapper(chunk: DiffChunk, stripped: Three[Lines]) -> list[DiffChunk]:
-    """Cut a conflict in three if one side only added lines around those that the other side edited one for one."""
+    """Split a conflict in three if one side only wrapped lines that the other side edited line for line."""
     if chunk.kind != "conflict":
         return [chunk]
     versions = chunk.cut(stripped)
@@ -122,7 +122,7 @@ def _separate_wrapper(chunk: DiffChunk, stripped: Three[Lines]) -> list[DiffChun
 
 
 def _is_edit(old: bytes, new: bytes) -> bool:
-    """A line that became a `return` is no mere edit: it would skip what the other side put below it."""
+    """Check whether `new` is a small edit of `old`. A new `return` is not, as it would skip the other side's code."""
     is_similar = old == new or measure_similarity(old, new) >= _EDIT_SIMILARITY_MIN
     return is_similar and _JUMP.findall(old) == _JUMP.findall(new)
 
@@ -145,20 +145,20 @@ def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Li
     if len(shifts) != 1 or (shift := shifts.pop()) is None:
         raise _Ambiguous
     if shift and shift in (own := _find_shifts(chunks, place, lines, editor)) and 0 not in own:
-        raise _Ambiguous  # Both sides moved the lines, for one wrapper or for two.
+        raise _Ambiguous  # Both sides indented the lines, and it is unclear whether for the same wrapper.
     return [_shift_line(line, shift) for line in versions.get(editor)]
 
 
 def _is_only_wrapper(chunks: list[DiffChunk], lines: Three[Lines], side: Side) -> bool:
-    """Whether a side indented lines that it kept, and the other side shifted none."""
+    """Check whether a side indented existing lines while the other side changed no indentation."""
     other = _OTHER_SIDE[side]
-    kept = (chunk.cut(lines) for chunk in chunks if chunk.kind in {"unchanged", other})
-    has_indented = any(shift > 0 for versions in kept for shift in _measure_shifts(versions, side))
+    retained = (chunk.cut(lines) for chunk in chunks if chunk.kind in {"unchanged", other})
+    has_indented = any(shift > 0 for versions in retained for shift in _measure_shifts(versions, side))
     return has_indented and not any(any(_measure_shifts(chunk.cut(lines), other)) for chunk in chunks)
 
 
 def _find_shifts(chunks: list[DiffChunk], place: int, lines: Three[Lines], side: Side) -> set[int | None]:
-    """How far a side moved the lines of a chunk or, for an insertion, the lines above and below it."""
+    """Return a side's indentation changes for a chunk's lines or, for an insertion, for the lines around it."""
     versions = chunks[place].cut(lines)
     if versions.base:
         return set(_measure_shifts(versions, side))

@@ -1,4 +1,4 @@
-"""The content of a file that both sides kept, wherever each has put it."""
+"""Merging the content of a file that both sides kept, possibly at different paths."""
 
 import posixpath
 from collections.abc import Callable
@@ -26,14 +26,14 @@ _PACKAGE_SUFFIXES = (".go", ".java", ".kt", ".cs")
 
 
 class MergedContent(NamedTuple):
-    """An entry of the merged tree, and how to read it."""
+    """An entry of the merged tree, and a function that reads its content."""
 
     entry: FileEntry
     read: Callable[[], bytes]
 
 
 class ContentMerger:
-    """Merges files of three trees. `places` is a file's path in each tree. Where a conflict is open, ours stays."""
+    """A merger for the files of three trees. `places` is a file's path in each tree. Open conflicts keep ours."""
 
     def __init__(self, workspace: Workspace, trees: Three[Tree], files: FileMerger, decisions: MergeDecisions) -> None:
         self.trees = trees
@@ -43,23 +43,23 @@ class ContentMerger:
         self._files = files
 
     def list_entries(self, places: Three[str | None]) -> Three[FileEntry | None]:
-        """The file's entry in each tree."""
+        """Return the file's entry in each tree."""
         return Three(*(tree.files[path] if path else None for tree, path in zip(self.trees, places, strict=True)))
 
     def take_side(self, places: Three[str | None], side: Side) -> MergedContent:
-        """The file as one side has it."""
+        """Return one side's version of the file."""
         tree, path = self.trees.get(side), places.get(side)
         assert path is not None
         return MergedContent(tree.files[path], partial(tree.read, path))
 
     def choose_side(self, places: Three[str | None], kind: str, reason: str) -> Side:
-        """The winner of a conflict over the whole file."""
+        """Record a conflict over the whole file, and return the side that wins it."""
         path, subject = places.theirs or places.ours or "", (places, self.list_entries(places))
         resolution = self.decisions.decide(path, kind, reason, subject, **show_files(self.trees, places))
         return "theirs" if resolution and resolution.choice == "theirs" else "ours"
 
     def merge(self, path: str, places: Three[str | None]) -> MergedContent:
-        """The merged content and mode of the file that will be at `path`."""
+        """Merge the content and mode of the file that will be at `path`."""
         entries = self.list_entries(places)
         if entry := entries.merge_trivially():
             return self.take_side(places, "ours" if entry == entries.ours else "theirs")
@@ -82,9 +82,9 @@ class ContentMerger:
     def _merge_bytes(self, path: str, places: Three[str | None]) -> MergedContent:
         base, ours, theirs = map(read_shareable, self.trees, places)
         if ours is None or theirs is None or (places.base and base is None):
-            if (content := self._merge_unshown(path, places)) is not None:
+            if (content := self._merge_secrets_file(path, places)) is not None:
                 return self._wrap(content)
-            reason = "both sides changed the file, and a version of it is too large, secret or no longer kept"
+            reason = "both sides changed the file, and a version of it is too large, secret or no longer stored"
             return self._take_winner(places, "unreadable", reason)
         merge = self._run_merger(MergeOrder(path, base or b"", ours, theirs))
         if merge is None:
@@ -95,11 +95,11 @@ class ContentMerger:
         if self.decisions.strategy == "manual" and not merge.conflicts:
             return self._review(path, places, merge)
         for conflict in merge.conflicts:
-            merge = self._settle(path, merge, conflict)
+            merge = self._resolve_conflict(path, merge, conflict)
         return self._wrap(merge.content)
 
-    def _merge_unshown(self, path: str, places: Three[str | None]) -> bytes | None:
-        """Merge a secrets file, if that needs no decision. Conflicts and warnings would quote it."""
+    def _merge_secrets_file(self, path: str, places: Three[str | None]) -> bytes | None:
+        """Merge a secrets file only if it merges cleanly, because conflicts and warnings would quote its content."""
         base, ours, theirs = map(read_available, self.trees, places)
         if base is None or ours is None or theirs is None or self.decisions.strategy == "manual":
             return None
@@ -113,7 +113,7 @@ class ContentMerger:
         return merge
 
     def _list_package_names(self, path: str) -> tuple[str, ...]:
-        """The top-level names of the changed files beside `path`: a definition may have moved there."""
+        """Return the top-level names in the changed files of the same folder, to which a definition may have moved."""
         folder, suffix = paths.parent(path), posixpath.splitext(path)[1]
         return tuple(
             unit.name
@@ -125,7 +125,7 @@ class ContentMerger:
             if unit.parent == MODULE_UNIT and unit.kind != "method"
         )
 
-    def _settle(self, path: str, merge: FileMerge, conflict: MergeConflict) -> FileMerge:
+    def _resolve_conflict(self, path: str, merge: FileMerge, conflict: MergeConflict) -> FileMerge:
         texts = {name: getattr(conflict, name) for name in ("base", "ours", "theirs", "proposal")}
         resolution = self.decisions.decide(
             path,
@@ -161,5 +161,5 @@ class ContentMerger:
         return self.take_side(places, "theirs" if resolution and resolution.choice == "theirs" else "ours")
 
     def _wrap(self, content: bytes | None) -> MergedContent:
-        assert content is not None, "every conflict of the file was settled"
+        assert content is not None, "every conflict of the file was resolved"
         return MergedContent(FileEntry(hash_blob(content, self._workspace.trees.algorithm)), lambda: content)

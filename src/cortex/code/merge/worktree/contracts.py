@@ -1,4 +1,4 @@
-"""The gate against new lines that rely on a key or a signature which the other side changed in another file."""
+"""The check for new lines that rely on a key or a signature that the other side changed in another file."""
 
 import posixpath
 import re
@@ -29,7 +29,7 @@ def check_contracts(
     new_lines: Mapping[str, set[str]],
     decisions: MergeDecisions,
 ) -> None:
-    """Add a conflict for each new line of `user`, whose tree `side` indexes, that the merged tree no longer fits."""
+    """Add a conflict for each new line of side `user` that the merge breaks. `side` queries that side's index."""
     changed = {
         place: file.path
         for file in merged.files
@@ -39,15 +39,15 @@ def check_contracts(
         place = file.places.get(user)
         if not (place and file.path) or file.path not in new_lines or place not in side.view.sources:
             continue
-        kept = (read_shareable(merged.tree, file.path) or b"").decode(errors="replace").split("\n")
-        wanted = new_lines[file.path].intersection(map(str.strip, kept))
+        merged_lines = (read_shareable(merged.tree, file.path) or b"").decode(errors="replace").split("\n")
+        wanted = new_lines[file.path].intersection(map(str.strip, merged_lines))
         lines = {
             number: text for number, text in enumerate(map(str.strip, side.read_lines(place)), 1) if text in wanted
         }
         for order in _plan_checks(side, tree, merged.tree, place, lines, changed):
             broken = merger.check_uses(order)
             if broken is None:
-                reason = f"its uses of {order.path} could not be checked"
+                reason = f"could not check this file's uses of {order.path}"
                 decisions.decide(file.path, "limit", reason, (order.path, merged.tree.revision), choices=("accept",))
             by_line = dict(sorted(broken or [], reverse=True))
             for change, line in {change: line for line, change in by_line.items()}.items():  # the first use of each
@@ -61,7 +61,7 @@ def check_contracts(
 def _plan_checks(
     side: Inquiry, tree: Tree, merged: Tree, path: str, lines: Mapping[int, str], changed: Mapping[str, str]
 ) -> Iterator[UseCheckOrder]:
-    """One order for each changed file that the lines call, or from which they may read a key."""
+    """Yield a check request for each changed file that the lines call or may read a key from."""
     content = read_shareable(tree, path)
     if content is None or not lines:
         return

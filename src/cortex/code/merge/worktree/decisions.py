@@ -1,4 +1,4 @@
-"""The conflicts that come up during one merge, and who decides each."""
+"""The conflicts of one merge, and their resolution by stored decisions or a strategy."""
 
 import hashlib
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ from cortex.code.trees.tree import Tree
 
 
 class MergeDecisions:
-    """A stored resolution decides its conflict. The strategy decides the others, where it can, in `author`'s name."""
+    """The conflicts of a merge. Stored resolutions apply first, then the strategy, which is attributed to `author`."""
 
     def __init__(
         self, strategy: MergeStrategy = "auto", author: str = "", resolutions: Iterable[ConflictResolution] = ()
@@ -27,9 +27,9 @@ class MergeDecisions:
         self._resolutions = {resolution.conflict: resolution for resolution in resolutions}
 
     def decide(self, path: str, kind: str, reason: str, subject: object, **details: Any) -> ConflictResolution | None:
-        """Note a conflict, and return its resolution if it has one.
+        """Record a conflict, and return its resolution if it has one.
 
-        `subject` holds all that a decision depends on. `details` are further fields of `TreeConflict`.
+        `subject` must contain everything that a decision depends on. `details` are further fields of `TreeConflict`.
         """
         digest = hashlib.blake2b(ascii((path, kind, subject)).encode(), digest_size=6).hexdigest()
         conflict = TreeConflict(id=digest, path=path, kind=kind, reason=reason, **details)
@@ -44,12 +44,12 @@ class MergeDecisions:
         return resolution
 
     def list_stale(self) -> list[ConflictResolution]:
-        """The stored resolutions whose conflict did not come up."""
+        """Return the stored resolutions whose conflict did not occur."""
         used = {conflict.id for conflict in self.resolved}
         return [resolution for digest, resolution in self._resolutions.items() if digest not in used]
 
     def _apply_strategy(self, conflict: TreeConflict) -> ConflictResolution | None:
-        if conflict.kind == "markers":  # they are no side's change, so not even `force` takes them
+        if conflict.kind == "markers":  # leftover markers are never a real change, so even `force` rejects them
             return None
         wanted = ("theirs", "accept") if self.strategy == "force" else (self.strategy,)
         choice = next((choice for choice in conflict.choices if choice in wanted), None)
@@ -57,11 +57,11 @@ class MergeDecisions:
 
 
 def show_content(content: bytes | None) -> str | None:
-    """Content as a conflict shows it; None unless it is text."""
+    """Decode content for display in a conflict. Return None unless it is text."""
     return None if content is None or is_binary(content) else decode_source(content)
 
 
 def show_files(trees: Iterable[Tree], paths: Iterable[str | None]) -> dict[str, str | None]:
-    """The fields `base`, `ours` and `theirs` of a conflict over a whole file."""
+    """Return the `base`, `ours` and `theirs` fields for a conflict over a whole file."""
     texts = map(show_content, map(read_shareable, trees, paths))
     return dict(zip(("base", "ours", "theirs"), texts, strict=True))

@@ -1,4 +1,4 @@
-"""Trees that exist only in memory, while a merge is worked out."""
+"""In-memory trees that are used while a merge is computed."""
 
 from collections.abc import Callable, Iterable
 from functools import partial
@@ -11,7 +11,7 @@ from cortex.errors import NotFound, TooLarge
 
 
 class DraftTree(Tree):
-    """Another tree with some files replaced. Content is read from where it came from, when it is needed."""
+    """A copy of another tree with some files replaced. Content is read lazily from its source."""
 
     def __init__(self, origin: Tree) -> None:
         super().__init__(f"drafts/{origin.id}", origin.name, "virtual", origin.read_blob)
@@ -25,16 +25,15 @@ class DraftTree(Tree):
         return self._readers[path]() if path in self._readers else self._origin.read(path)
 
     def put_file(self, path: str, entry: FileEntry, read: Callable[[], bytes]) -> None:
-        """Add or replace a file."""
         self.apply([PathChange(path, None, entry)])
         self._readers[path] = read
 
     def remove_file(self, path: str) -> None:
-        """Remove a file, if it is there."""
+        """Remove a file if it exists."""
         self.apply([PathChange(path, None, None)])
 
     def take_files(self, source: Tree, paths: Iterable[str]) -> None:
-        """Make these paths as they are in `source`, present or absent."""
+        """Copy these paths from `source`, and remove those that `source` does not have."""
         for path in paths:
             if path in source.files:
                 self.put_file(path, source.files[path], partial(source.read, path))
@@ -42,12 +41,11 @@ class DraftTree(Tree):
                 self.remove_file(path)
 
     def replace_content(self, path: str, content: bytes, algorithm: str) -> None:
-        """Give an existing file other content."""
         self.put_file(path, FileEntry(hash_blob(content, algorithm), self.files[path].mode), lambda: content)
 
 
 def read_available(tree: Tree, path: str | None) -> bytes | None:
-    """A file's content; None if there is no such file, or its content is too large or gone."""
+    """Return a file's content, or None if the file is missing, too large or no longer stored."""
     try:
         return None if path is None else tree.read(path)
     except (NotFound, TooLarge):
@@ -55,6 +53,6 @@ def read_available(tree: Tree, path: str | None) -> bytes | None:
 
 
 def read_shareable(tree: Tree, path: str | None) -> bytes | None:
-    """Like `read_available`, and None for a secrets file."""
+    """Read like `read_available`, but also return None for a secrets file."""
     content = read_available(tree, path)
     return None if path is None or content is None or is_secret_file(path, content) else content

@@ -1,4 +1,4 @@
-"""Merging single files in a child process, with a memory of recent results."""
+"""Merging single files in a child process, with a cache of recent results."""
 
 import hashlib
 from collections.abc import Callable
@@ -11,14 +11,14 @@ from cortex.code.merge.results import FileMerge
 from cortex.code.merge.worktree.merge_orders import MERGER_MODULE, MergeOrder, UseCheckOrder
 from cortex.code.workspaces.workspace import Workspace
 
-_REMEMBERED_BYTES_MAX = 4 << 20
+_CACHE_BYTES_MAX = 4 << 20
 
-# The preview, each resolution and the merge itself all merge the same files.
+# Results are cached because the preview, each resolution and the merge itself all merge the same files.
 _answers: WeakKeyDictionary[Workspace, dict[bytes, bytes]] = WeakKeyDictionary()
 
 
 class FileMerger:
-    """The merger process of one job, started when it is needed. Close it."""
+    """The merger process of one job. It starts on first use, and the caller must close it."""
 
     def __init__(self, workspace: Workspace, check_cancelled: Callable[[], None]) -> None:
         self._answers = _answers.setdefault(workspace, {})
@@ -26,12 +26,12 @@ class FileMerger:
         self._process: ChildProcess | None = None
 
     def merge(self, order: MergeOrder) -> FileMerge | None:
-        """None if the process ran out of time or memory over this file."""
+        """Merge a file. Return None if the process ran out of time or memory."""
         answer = self._ask(order)
         return msgspec.msgpack.decode(answer, type=FileMerge) if answer else None
 
     def check_uses(self, order: UseCheckOrder) -> list[tuple[int, str]] | None:
-        """The broken lines, each with the change that breaks it. None if the process ran out of time or memory."""
+        """Return the broken lines, each with its cause, or None if the process ran out of time or memory."""
         answer = self._ask(order)
         return msgspec.msgpack.decode(answer, type=list[tuple[int, str]]) if answer else None
 
@@ -47,12 +47,11 @@ class FileMerger:
                 self.close()
                 return None
             self._answers[key] = answer
-            if sum(map(len, self._answers.values())) > _REMEMBERED_BYTES_MAX:
+            if sum(map(len, self._answers.values())) > _CACHE_BYTES_MAX:
                 self._answers.clear()
         return answer
 
     def close(self) -> None:
-        """End the process."""
         if self._process is not None:
             self._process.close()
             self._process = None

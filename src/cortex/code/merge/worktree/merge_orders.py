@@ -1,4 +1,4 @@
-"""What the merger process is asked."""
+"""Requests to the merger process."""
 
 from msgspec import Struct
 
@@ -19,7 +19,7 @@ class MergeOrder(Struct, frozen=True, tag=True):
 
 
 class UseCheckOrder(Struct, frozen=True, tag=True):
-    """Two versions of a file, and the new `lines` and `calls` of another file that was written for the first."""
+    """Two versions of a file, and the new `lines` and `calls` of another file that were written against `before`."""
 
     path: str
     before: bytes

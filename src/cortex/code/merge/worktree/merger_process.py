@@ -1,4 +1,4 @@
-"""The process that merges single files. It ends itself if a grammar's scanner hangs, which no deadline can stop."""
+"""The process that merges single files. It kills itself if a grammar's scanner hangs, which no deadline can stop."""
 
 import sys
 
@@ -16,7 +16,7 @@ MEMORY_BYTES_MAX = 1 << 30
 
 
 def serve() -> None:
-    """Answer orders on standard input until it is closed."""
+    """Handle requests from standard input until it is closed."""
     answers = open_response_pipe()
     limit_own_memory()
     while request := read_frame(sys.stdin.buffer):
@@ -24,13 +24,13 @@ def serve() -> None:
 
 
 def limit_own_memory() -> None:
-    """Call it once, before the first order."""
+    """Set the memory limit of this process. Call this once, before the first request."""
     limit_memory(MEMORY_BYTES_MAX)
 
 
 def answer_order(order: MergeOrder | UseCheckOrder) -> bytes:
     """Return the encoded result. Call it only in a child process: the time limit ends the process."""
-    limit_time(2 * order.seconds_max)  # the merge's own limit comes first where it can
+    limit_time(2 * order.seconds_max)  # twice as long, so that the merge's own deadline normally fires first
     result = merge_file(**msgspec.structs.asdict(order)) if isinstance(order, MergeOrder) else _check_uses(order)
     return msgspec.msgpack.encode(result)
 

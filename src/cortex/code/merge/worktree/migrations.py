@@ -1,4 +1,4 @@
-"""The gate against two migrations with one version, which are different files and so never meet in a merge."""
+"""The check for two new migrations with the same version. They are different files, so no file merge sees both."""
 
 import re
 from collections import defaultdict
@@ -17,26 +17,26 @@ _PARENT = re.compile(rb"^down_revision\b[^=\n]*= *[\"']([^\"'\n]+)", re.MULTILIN
 
 
 def check_migrations(trees: Three[Tree], merged: Tree, decisions: MergeDecisions) -> None:
-    """Add a conflict for each version, or parent revision, that a new migration of each side has."""
+    """Add a conflict if both sides added a migration with the same version or parent revision."""
     for first, second, version in find_rival_migrations(trees, merged.files):
         reason = f"ours added {first} and theirs {second}, and both have the {version}; renumber one of them"
         decisions.decide(second, "duplicate", reason, (first, second), choices=("accept",))
 
 
-def find_rival_migrations(trees: Three[Tree], kept: Container[str]) -> Iterator[tuple[str, str, str]]:
-    """The paths of our and their new migration, both among the `kept` files, and what they share."""
-    theirs = _group_new_migrations(trees.theirs, trees.base, trees.ours, kept)
-    ours = _group_new_migrations(trees.ours, trees.base, trees.theirs, kept) if theirs else {}
+def find_rival_migrations(trees: Three[Tree], merged_paths: Container[str]) -> Iterator[tuple[str, str, str]]:
+    """Yield our and their new migration paths, both in `merged_paths`, with the version or parent that they share."""
+    theirs = _group_new_migrations(trees.theirs, trees.base, trees.ours, merged_paths)
+    ours = _group_new_migrations(trees.ours, trees.base, trees.theirs, merged_paths) if theirs else {}
     for folder, version in sorted(ours.keys() & theirs.keys()):
         yield min(ours[folder, version]), min(theirs[folder, version]), version
 
 
 def _group_new_migrations(
-    side: Tree, base: Tree, other: Tree, kept: Container[str]
+    side: Tree, base: Tree, other: Tree, merged_paths: Container[str]
 ) -> dict[tuple[str, str], list[str]]:
     groups = defaultdict(list)
     for path in side.files.keys() - base.files.keys() - other.files.keys():
-        if path not in kept or not _MIGRATIONS.search(f"/{path}"):
+        if path not in merged_paths or not _MIGRATIONS.search(f"/{path}"):
             continue
         if path.endswith(".py") and (parent := _PARENT.search(read_available(side, path) or b"")):
             groups[path.rpartition("/")[0], f"parent revision {parent[1].decode(errors='replace')}"].append(path)

@@ -10,10 +10,11 @@ from cortex.code.model import ResolutionChoice
 
 
 class TreeConflict(Struct, frozen=True, kw_only=True):
-    """Something that needs a decision. `id` is a digest of what conflicts, so it changes when either side does.
+    """A conflict that needs a decision. `id` is a digest of the conflicting content, so it changes with either side.
 
-    `line` counts in their file. A text is None where that side has no such file or it is not text; `abridged` says that
-    texts were cut for this answer. `resolution` is one of `choices`, or None while the conflict is open.
+    `line` refers to the `theirs` version. A text is None if that side has no such file or the file is binary.
+    `abridged` is true if texts were truncated for this response. `resolution` is one of `choices`, or None while the
+    conflict is open.
     """
 
     id: str
@@ -33,11 +34,11 @@ class TreeConflict(Struct, frozen=True, kw_only=True):
 
     @property
     def texts(self) -> dict[str, str]:
-        """The texts that it has, by their field."""
+        """The texts that are present, by field name."""
         texts = {"base": self.base, "ours": self.ours, "theirs": self.theirs, "proposal": self.proposal}
         return {name: text for name, text in texts.items() if text is not None}
 
     def abridge(self, chars: int) -> "TreeConflict":
-        """The conflict with each text cut to this length."""
+        """Return the conflict with each text truncated to `chars` characters."""
         cut = {name: text[:chars] for name, text in self.texts.items() if len(text) > chars}
         return replace(self, abridged=True, **cut) if cut else self

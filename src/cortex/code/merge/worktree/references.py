@@ -1,4 +1,4 @@
-"""The gates on a merged tree: what worked on one side must not be broken by the other's changes to other files."""
+"""Checks on a merged tree, for code that worked on one side and is broken by the other's changes to other files."""
 
 import posixpath
 import time
@@ -29,7 +29,7 @@ CHECK_SECONDS_MAX = 120
 
 
 class _BrokenUse(NamedTuple):
-    """A line of the merged tree, written by `user`, and the address of what it can no longer reach."""
+    """A line of the merged tree, written by side `user`, and the address of the symbol that is now missing."""
 
     source: UnitId
     line: int
@@ -40,7 +40,7 @@ class _BrokenUse(NamedTuple):
 def check_merged_tree(
     ctx: JobContext, workspace: Workspace, trees: Three[Tree], merged: MergedTree, decisions: MergeDecisions
 ) -> None:
-    """Add a conflict for each new use of something that the other side removed, and for each new syntax error."""
+    """Add a conflict for each new use of a symbol that the other side removed, and for each new syntax error."""
     if merged.tree.revision in {trees.ours.revision, trees.theirs.revision}:
         return
     check_migrations(trees, merged.tree, decisions)
@@ -69,7 +69,7 @@ def check_merged_tree(
 
 
 def _open_inquiry(ctx: JobContext, workspace: Workspace, tree: Tree) -> Inquiry:
-    """The view is not the workspace's, where it would push out the caches of the trees that agents ask about."""
+    """Index a tree in a private view, so that it does not evict the caches of the trees that agents query."""
     view = IndexedTree(workspace.record.name, DraftTree(tree), workspace.indexer)
     view.catch_up(ctx.progress, None)
     return Inquiry(OpenedTree(workspace, view, ""), time.monotonic() + CHECK_SECONDS_MAX, ctx.check_cancelled)
@@ -78,17 +78,17 @@ def _open_inquiry(ctx: JobContext, workspace: Workspace, tree: Tree) -> Inquiry:
 def _check_syntax(
     result: Inquiry, sides: dict[Side, Inquiry], files: list[TrackedFile], decisions: MergeDecisions
 ) -> None:
-    """The merge of a file checks its own result, but not what resolutions made of it."""
+    """Add conflicts for syntax errors introduced by resolutions, which the file merge's own check does not cover."""
     for file in files:
         was_broken = any(file.places.get(side) in inquiry.view.syntax_errors for side, inquiry in sides.items())
         if file.path in result.view.syntax_errors and not was_broken:
             line, entry = result.view.syntax_errors[file.path], result.view.files[file.path]
-            reason = "as resolved, the file has a syntax error that neither side has"
+            reason = "the resolved file has a syntax error that neither side has"
             decisions.decide(file.path, "broken", reason, entry, line=line, choices=("accept",))
 
 
 def _list_new_lines(trees: Three[Tree], file: TrackedFile, side: Side) -> set[str]:
-    """The stripped lines that a side added to a file."""
+    """Return the stripped lines that a side added to a file."""
     before, after = file.places.base, file.places.get(side)
     if after is None or (before and trees.base.files[before] == trees.get(side).files[after]):
         return set()
@@ -102,7 +102,7 @@ def _list_new_lines(trees: Three[Tree], file: TrackedFile, side: Side) -> set[st
 def _find_lost_edges(
     result: Inquiry, side: Inquiry, files: list[TrackedFile], user: Side, new_lines: dict[str, set[str]]
 ) -> Iterator[_BrokenUse]:
-    """New imports and calls that resolve on their own side and not in the merged tree: moved modules, lost exports."""
+    """Yield new imports and calls that resolve on their own side but not in the merged tree, as after a module move."""
     for file in files:
         place = file.places.get(user)
         if place is None or file.path not in new_lines or file.path not in result.view.sources:
@@ -117,7 +117,7 @@ def _find_lost_edges(
 
 
 def _group_edges(inquiry: Inquiry, path: str) -> defaultdict[str, list[CodeEdge]]:
-    """The imports and calls of a file by the text of their line, which a merge keeps while the number shifts."""
+    """Group a file's imports and calls by the text of their line, since a merge shifts line numbers."""
     groups = defaultdict(list)
     for edge in (*inquiry.ask(inquiry.resolver.imports, path), *inquiry.ask(inquiry.resolver.calls_in, path)):
         groups[_read_line(inquiry, path, edge.line)].append(edge)
@@ -125,7 +125,7 @@ def _group_edges(inquiry: Inquiry, path: str) -> defaultdict[str, list[CodeEdge]
 
 
 def _is_lost(side: Inquiry, edge: CodeEdge, before: list[CodeEdge], after: list[CodeEdge]) -> bool:
-    """Methods are not judged here, since any change may hide the type of a receiver."""
+    """Check whether an edge no longer resolves. Skip methods, since any change may hide the type of a receiver."""
     assert edge.target is not None
     if edge.kind in {"import", "type_import"}:
         return {one.target.path for one in after if one.target} <= {_name_package_file(edge.target.path)}
@@ -134,7 +134,7 @@ def _is_lost(side: Inquiry, edge: CodeEdge, before: list[CodeEdge], after: list[
 
 
 def _is_replaced(result: Inquiry, side: Inquiry, target: UnitId, after: list[CodeEdge]) -> bool:
-    """Whether the line still reaches something of the target's name, in the tree or in a library."""
+    """Check whether the line still resolves to a symbol with the target's name, in the tree or in a library."""
     name = side.locate(target).name
     reached = (edge.target for edge in after if edge.target and (edge.certainty != "possible" or edge.kind != "call"))
     outside = (edge.name.rpartition(".")[2] for edge in after if edge.certainty == "outside")
@@ -142,14 +142,14 @@ def _is_replaced(result: Inquiry, side: Inquiry, target: UnitId, after: list[Cod
 
 
 def _name_package_file(path: str) -> str:
-    """Where Python's `from package import module` ends once the module is gone."""
+    """Return the `__init__.py` that `from package import module` resolves to once the module is gone."""
     return posixpath.join(posixpath.dirname(path.removesuffix("/__init__.py")), "__init__.py")
 
 
 def _find_removed_names(
     result: Inquiry, trees: Three[Tree], files: list[TrackedFile], user: Side, new_lines: dict[str, set[str]]
 ) -> Iterator[_BrokenUse]:
-    """New uses of any kind, also of constants, types and methods, of units that the merged tree no longer has."""
+    """Yield new uses of symbols that the merged tree no longer has, including constants, types and methods."""
     places = filter(None, (file.places.get(user) for file in files))
     own = trees.get(user).files
     blobs = {path: own[path].blob for path in places if own[path] != result.view.files.get(path)}

@@ -1,4 +1,4 @@
-"""Which files and folders one side of a merge has moved."""
+"""Detection of the files and folders that one side of a merge moved."""
 
 import posixpath
 from collections import Counter, defaultdict
@@ -9,15 +9,15 @@ from cortex.code.trees import paths
 from cortex.code.trees.model import PathChange
 from cortex.code.trees.tree import Tree
 
-# The share of their text that two files must have in common. It is git's default.
+# The fraction of text that two files must share to count as a rename. This is git's default.
 SIMILARITY_MIN = 0.5
-# A line that more added files than this have, such as a licence, says nothing about where a file went.
+# Ignore a line that appears in more added files than this, such as a licence header.
 _FILES_WITH_LINE_MAX = 50
 _NEAR_TIE = 0.05
 
 
 def find_renames(old: Tree, new: Tree, changes: Sequence[PathChange]) -> dict[str, str]:
-    """The new path of each deleted file that has one clear successor among the added ones."""
+    """Map each deleted file to its new path, if exactly one added file clearly matches it."""
     deleted = [change.path for change in changes if change.new is None]
     added = [change.path for change in changes if change.old is None]
     if not (deleted and added):
@@ -36,7 +36,7 @@ def find_renames(old: Tree, new: Tree, changes: Sequence[PathChange]) -> dict[st
 
 
 def find_folder_moves(new: Tree, renames: Mapping[str, str]) -> dict[str, str]:
-    """The folders that are gone from `new`, each with the folder that got most of its moved files."""
+    """Map each folder that is gone from `new` to the folder that received most of its moved files."""
     remaining = list_folders(new.files) if renames else set()
     votes: dict[str, Counter[str]] = defaultdict(Counter)
     for source, destination in renames.items():
@@ -54,13 +54,13 @@ def find_folder_moves(new: Tree, renames: Mapping[str, str]) -> dict[str, str]:
 
 
 def follow_folder_moves(path: str, moves: Mapping[str, str]) -> str:
-    """Where a path is after these moves."""
+    """Return the new location of a path after these folder moves."""
     folder = next((folder for folder in paths.ancestors(path) if folder in moves), None)
     return path if folder is None else paths.join(moves[folder], path.removeprefix(f"{folder}/"))
 
 
 def list_folders(files: Iterable[str]) -> set[str]:
-    """All folders above these files."""
+    """Return all ancestor folders of these files."""
     parents = set(map(paths.parent, files))
     return parents.union(*map(paths.ancestors, parents))
 
@@ -72,14 +72,14 @@ def _pair_identical(old: Tree, new: Tree, deleted: list[str], added: list[str]) 
     for path in added:
         destinations[new.files[path].blob].append(path)
     return {
-        found[0]: destinations[blob][0]
-        for blob, found in sources.items()
-        if len(found) == len(destinations[blob]) == 1 and read_available(old, found[0])
+        source_paths[0]: destinations[blob][0]
+        for blob, source_paths in sources.items()
+        if len(source_paths) == len(destinations[blob]) == 1 and read_available(old, source_paths[0])
     }
 
 
 def _pair_similar(old: Tree, new: Tree, deleted: list[str], added: list[str]) -> dict[str, str]:
-    """Pairs in which each file is the other's clear favourite. An index of lines avoids comparing all with all."""
+    """Pair files that are each other's clear best match. An index of lines avoids comparing every pair."""
     sizes, files_by_line = {}, defaultdict(list)
     for path in added:
         lines = _measure_lines(new, path)
@@ -108,6 +108,6 @@ def _choose_favourite(path: str, scores: Mapping[str, float]) -> str | None:
 
 
 def _measure_lines(tree: Tree, path: str) -> dict[int, int]:
-    """The length of each distinct line, by its hash."""
+    """Map the hash of each distinct line to its length."""
     lines = map(bytes.strip, (read_available(tree, path) or b"").splitlines())
     return {hash(line): len(line) for line in lines if line}

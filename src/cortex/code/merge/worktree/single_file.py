@@ -21,11 +21,11 @@ _HINT = "merge it with `git merge-file`"
 
 
 def merge_in_child(order: MergeOrder) -> FileMerge:
-    """A parser that hangs or crashes gives conflicts of the kind `limit`. Any other failure raises Unavailable."""
+    """Merge in a child process. A parser hang or crash gives `limit` conflicts; other failures raise Unavailable."""
     answer, exit_code = _ask_fork(order) if _can_fork() else _ask_new_process(order)
     if answer:
         return msgspec.msgpack.decode(answer, type=FileMerge)
-    if exit_code == 1 and sys.platform != "win32":  # there the time limit exits with 1 too
+    if exit_code == 1 and sys.platform != "win32":  # on Windows the time limit also exits with 1
         raise Unavailable(f"the process that merges {order.path} failed", _HINT)
     from cortex.code.merge.file import refuse_file
 
@@ -33,7 +33,7 @@ def merge_in_child(order: MergeOrder) -> FileMerge:
 
 
 def _can_fork() -> bool:
-    """A fork is safe only with a single thread. Linux lists them all, including those of native libraries."""
+    """Check for a single thread, without which forking is unsafe. Linux also lists the threads of native libraries."""
     with suppress(OSError):
         return sys.platform == "linux" and len(os.listdir("/proc/self/task")) == 1  # noqa: PTH208
     return False
@@ -50,7 +50,7 @@ def _ask_new_process(order: MergeOrder) -> tuple[bytes, int]:
 
 
 def _ask_fork(order: MergeOrder) -> tuple[bytes, int]:
-    """Like `_ask_new_process`, without the cost of starting Python again."""
+    """Merge like `_ask_new_process`, without the cost of starting Python again."""
     reading, writing = os.pipe()
     with os.fdopen(reading, "rb") as pipe:
         try:
@@ -72,9 +72,9 @@ def _ask_fork(order: MergeOrder) -> tuple[bytes, int]:
 
 
 def _answer_in_fork(order: MergeOrder, reading: int, writing: int) -> NoReturn:
-    """Never returns or raises: the callers' code, exit handlers and buffered output belong to the parent."""
+    """Merge in the forked child, then exit. Never return or raise, which would run the parent's code and handlers."""
     try:
-        os.close(reading)  # otherwise a long answer would block forever after the parent's death
+        os.close(reading)  # otherwise a long response would block forever if the parent died
         null = os.open(os.devnull, os.O_WRONLY)
         for output in {1, 2} - {writing}:  # a grammar's scanner may print
             os.dup2(null, output)

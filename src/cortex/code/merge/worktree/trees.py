@@ -1,4 +1,4 @@
-"""The merge of three trees: which files belong together, and where each ends up."""
+"""The merge of three trees, which matches files across renames and chooses the final path of each."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -28,7 +28,7 @@ class TrackedFile:
     was_displaced: bool = False
 
     def list_paths(self) -> set[str]:
-        """Every path that it has anywhere."""
+        """Return the file's paths in all trees, including the merged one."""
         return {path for path in (*self.places, self.path) if path}
 
 
@@ -40,7 +40,7 @@ class MergedTree(NamedTuple):
 
 
 def merge_trees(merger: ContentMerger) -> MergedTree:
-    """Merge the merger's trees. Conflicts go to its decisions."""
+    """Merge the trees of `merger`, and record conflicts in `merger.decisions`."""
     trees, decisions = merger.trees, merger.decisions
     changes = {side: compare_files(trees.base.files, trees.get(side).files) for side in OTHER_SIDE}
     renames = {side: find_renames(trees.base, trees.get(side), changes[side]) for side in OTHER_SIDE}
@@ -54,7 +54,7 @@ def merge_trees(merger: ContentMerger) -> MergedTree:
         file.is_conflicted = len(decisions.open) > open_before
     while clashes := _find_clashes(files):
         for path, rivals in clashes.items():
-            _settle_clash(merger, path, rivals)
+            _resolve_clash(merger, path, rivals)
     result = DraftTree(trees.ours)
     for path in changed:
         result.remove_file(path)
@@ -65,7 +65,7 @@ def merge_trees(merger: ContentMerger) -> MergedTree:
 
 
 def overwrite_tree(trees: Three[Tree]) -> tuple[DraftTree, list[str]]:
-    """Ours with every file that theirs changed as theirs has it, and the paths where that undoes a change of ours."""
+    """Overwrite ours with every file that theirs changed. Also return the paths at which that undoes our changes."""
     changed = {change.path for change in compare_files(trees.base.files, trees.theirs.files)}
     written = changed & trees.theirs.files.keys()
     folders = list_folders(written)
@@ -113,7 +113,7 @@ def _survives_deletion(merger: ContentMerger, places: Three[str | None], keeper:
 
 
 def _follow_folder(merger: ContentMerger, file: TrackedFile, moves: Mapping[Side, dict[str, str]]) -> None:
-    """A new file in a folder that the other side moved. Its code may name the folder, so moving it is a proposal."""
+    """Propose to move a new file whose folder the other side moved. Only propose, as its code may name the folder."""
     if file.path is None or file.places.count(file.path) != 1:
         return
     mover: Side = "theirs" if file.path == file.places.ours else "ours"
@@ -128,7 +128,7 @@ def _follow_folder(merger: ContentMerger, file: TrackedFile, moves: Mapping[Side
 
 
 def _find_clashes(files: list[TrackedFile]) -> dict[str, list[TrackedFile]]:
-    """The paths that different files want, or that one wants as a file and others as their folder."""
+    """Return the paths that several files would occupy, or that would be both a file and a folder."""
     taken, groups = {file.path for file in files if file.path}, defaultdict(list)
     for file in files:
         if file.path:
@@ -140,8 +140,8 @@ def _find_clashes(files: list[TrackedFile]) -> dict[str, list[TrackedFile]]:
     }
 
 
-def _settle_clash(merger: ContentMerger, path: str, rivals: list[TrackedFile]) -> None:
-    """Each rival goes where the winning side has it. A file that loses twice is dropped, so that this ends."""
+def _resolve_clash(merger: ContentMerger, path: str, rivals: list[TrackedFile]) -> None:
+    """Move each file to its path on the winning side. Drop a file that loses twice, so that the loop terminates."""
     if all(file.path == path for file in rivals):
         kind, reason = "same_path", "each side put a different file at this path"
     else:
