@@ -68,7 +68,6 @@ class JobCaller(Struct, frozen=True, kw_only=True):
         return self.folder is not None or self.may_register
 
     def reaches(self, project: str) -> bool:
-        """Check whether the caller may access the workspaces of a project."""
         return self.projects is None or match_globs(map(to_glob, self.projects), project)
 
 
@@ -85,6 +84,5 @@ class CodeSettings(Struct, frozen=True, kw_only=True):
 
 @functools.cache
 def find_result_type(job: type[Job[Any]]) -> type[Struct]:
-    """Return the result type `R` that a job class was declared with."""
     bases = (base for parent in job.__mro__ for base in getattr(parent, "__orig_bases__", ()))
     return next(result for base in bases for result in typing.get_args(base) if isinstance(result, type))

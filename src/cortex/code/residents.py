@@ -108,7 +108,6 @@ class ResidentPool:
             self.shrink(RESIDENTS_MAX)
 
     def fill(self, slot: ResidentSlot, open_resident: Callable[[], T]) -> T:
-        """Return the resource of a locked slot, opening it if needed."""
         if slot.resident is None:
             slot.resident = open_resident()
             slot.resident.should_yield = self._should_yield

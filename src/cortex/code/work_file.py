@@ -36,7 +36,6 @@ def load_migrations() -> tuple[str, ...]:
 
 @contextmanager
 def translate_errors(path: Path | str) -> Iterator[None]:
-    """Convert SQLite errors into Cortex errors that name the database."""
     try:
         yield
     except apsw.Error as error:
@@ -70,7 +69,6 @@ def _list_pending(db: Tx) -> tuple[str, ...]:
 
 
 def read_record(db: Tx, workspace_id: str) -> WorkspaceRecord:
-    """Return the record of the workspace that a database belongs to."""
     try:
         (row,) = db.execute(f"SELECT {', '.join(_COLUMNS)} FROM workspace")
         return msgspec.convert(dict(zip(_COLUMNS, row, strict=True), id=workspace_id), WorkspaceRecord, strict=False)
@@ -95,7 +93,6 @@ def count_revision(tx: Tx) -> None:
 
 
 def has_content(db: Tx, blob: str) -> bool:
-    """Check whether the content of a blob is stored."""
     return bool(db.execute("SELECT 1 FROM content WHERE oid = ?", (blob,)).get)
 
 
@@ -150,5 +147,4 @@ def read_content(db: Tx, blob: str) -> bytes | None:
 
 
 def list_contents(db: Tx) -> list[str]:
-    """Return the ids of the blobs whose content is stored."""
     return [blob for (blob,) in db.execute("SELECT oid FROM content")]

@@ -124,7 +124,6 @@ def is_linked(root: Path, path: str) -> bool:
 
 
 def loads_code_from(environment: Path, source: Path) -> bool:
-    """Check whether the project in `source` is installed in an environment."""
     if environment.name == "node_modules":
         links = (real_path(one) for glob in ("*", "@*/*") for one in environment.glob(glob) if one.is_symlink())
         return any(

@@ -50,7 +50,6 @@ def list_commands(db: Tx) -> list[WorkspaceCommand]:
 
 
 def save_command(db: Tx, command: WorkspaceCommand) -> None:
-    """Add or replace a command."""
     with transaction(db) as tx:
         tx.execute("INSERT OR REPLACE INTO command VALUES (?, ?, ?, ?, ?)", astuple(command))
         if tx.execute("SELECT count(*) FROM command").get > COMMANDS_MAX:
@@ -127,6 +126,5 @@ def _run_isolated(
 
 
 def list_runs(db: Tx) -> list[CommandRun]:
-    """Return the stored runs, newest first."""
     rows = db.execute("SELECT id, run FROM command_run ORDER BY id DESC")
     return [replace(msgspec.json.decode(run, type=CommandRun), id=number) for number, run in rows]

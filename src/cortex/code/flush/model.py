@@ -57,7 +57,6 @@ class FlushReport(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """Return 1 if the flush failed or skipped a change."""
         return int(not self.ok or bool(self.secrets or self.submodules or self.untracked))
 
 

@@ -111,7 +111,6 @@ class FlushPlan:
 
 @contextmanager
 def open_plan(ctx: JobContext, place: JobTarget, job: FlushJob[Any]) -> Iterator[FlushPlan]:
-    """Lock the workspace and yield the plan for a job."""
 
     def make_plan() -> FlushPlan:
         source = open_source(workspace, place)

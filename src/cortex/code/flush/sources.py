@@ -80,7 +80,7 @@ def open_source(workspace: Workspace, place: JobTarget) -> FlushSource:
         return _open_session(workspace, session)
     if not isinstance(tree, VirtualTree) or tree.row.kind not in {"virtual", "snapshot"}:
         names = [row.name for row in rows.list_trees(workspace.work_db, "virtual")]
-        hint = f"name one: {name_some(names)}" if names else "make one with `cortex workspace fork NAME`"
+        hint = f"name one: {name_some(names)}" if names else "create one with `cortex workspace fork NAME`"
         raise Invalid(f"{tree.name} is neither a virtual tree nor a session", hint)
     first = _find_first_fork(workspace.work_db, tree.row)
     return FlushSource(tree.name, tree, workspace.store.open_base(first), tree, tree.row, first.origin, tree.row.author)

@@ -42,7 +42,6 @@ def recover_write(folder: Path, db: Tx) -> None:
 
 
 def save_journal(folder: Path, write: StagedWrite) -> None:
-    """Record a write before it touches the target. Raises OSError."""
     (folder / _APPLYING_NAME).unlink(missing_ok=True)  # left behind if the user deleted a journal
     with (folder / JOURNAL_NAME).open("xb") as file:
         file.write(msgspec.json.encode(write))
@@ -52,7 +51,6 @@ def save_journal(folder: Path, write: StagedWrite) -> None:
 
 
 def mark_applying(folder: Path) -> None:
-    """Record that the target is about to change. Raises OSError."""
     (folder / _APPLYING_NAME).touch()
 
 

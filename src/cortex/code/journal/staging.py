@@ -51,7 +51,6 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
 
     @property
     def is_undoable(self) -> bool:
-        """True if the staging folder contains everything that `undo` needs."""
         return (self.staging / _UNDO_MARKER).exists()
 
     def stage(self, read_blob: ReadBlob, permissions: Mapping[str, int]) -> None:
@@ -192,7 +191,6 @@ def make_sync_conflict(root: Path | str, changed: list[str]) -> SyncConflict:
 
 
 def read_new_content(change: PathChange, read_blob: ReadBlob) -> bytes:
-    """Return the content that a change writes. Raises NotFound and Invalid."""
     assert change.new is not None
     content = read_blob(change.new.blob)
     if content is None:

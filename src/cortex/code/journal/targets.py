@@ -79,7 +79,6 @@ def find_obstacle(root: Path, path: str, deleted: Container[str]) -> str | None:
 
 
 def walk_files(root: Path, path: str) -> Iterator[str]:
-    """Yield every path at or below `path` that is not a folder."""
     pending = [path]
     while pending:
         if is_folder(root / (current := pending.pop())):

@@ -96,13 +96,11 @@ class Lease(NamedTuple):
         )
 
     def make_conflict(self, hint: str) -> LockConflict:
-        """Create the error for a caller that is blocked by this lease."""
         lock = self.show()
         return LockConflict(f"{lock.describe()} for {lock.seconds_left:,} s more", hint)
 
 
 def list_leases(db: Tx) -> list[Lease]:
-    """Return the leases that have not expired, oldest first."""
     return [lease for lease in _read_leases(db) if lease.seconds_left > 0]
 
 
@@ -140,7 +138,6 @@ def renew_lease(tx: Tx, lease: Lease, job: TakeLock) -> Lease:
 
 
 def move_lease(tx: Tx, lease: Lease, path: str) -> None:
-    """Move a lease to another path, keeping its token and expiry."""
     tx.execute("UPDATE lease SET path = ? WHERE token = ?", (path, lease.token))
 
 

@@ -104,7 +104,6 @@ def merge_lines(texts: Three[bytes]) -> bytes | None:
 
 
 def settle_lines(texts: Three[bytes], winner: VersionName) -> bytes:
-    """Merge by lines, and take the lines of `winner` for every conflict."""
     lines = texts.map(split_lines)
     return b"\n".join(_apply_chunks(list(diff_three(lines)), lines, winner))
 

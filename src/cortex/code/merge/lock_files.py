@@ -36,7 +36,6 @@ _COMMANDS = {
 
 
 def list_lock_file_patterns() -> list[str]:
-    """Return lowercase glob patterns for the names of lock files."""
     return " ".join(_COMMANDS).split()
 
 

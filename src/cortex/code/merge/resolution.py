@@ -25,7 +25,6 @@ class MarkerStyle:
 
 
 def resolve_by_choice(merge: FileMerge, number: int, choice: ConflictChoice) -> FileMerge:
-    """Resolve one conflict with its ours, theirs, base or proposal text."""
     conflict = _find_conflict(merge, number)
     text: str | None = getattr(conflict, choice)
     if text is None:

@@ -21,7 +21,6 @@ def strip_layout(text: bytes) -> bytes:
 
 
 def measure_overlap(first: Counter[bytes], second: Counter[bytes]) -> float:
-    """Return the fraction of tokens in common, from 0 to 1."""
     return 2 * (first & second).total() / (first.total() + second.total()) if first and second else 0
 
 
@@ -39,5 +38,4 @@ def compile_word(word: bytes) -> re.Pattern[bytes]:
 
 
 def quote_code(text: bytes) -> str:
-    """Quote the start of a piece of source for use in a message."""
     return "`" + text.strip().partition(b"\n")[0].decode(errors="replace")[:_QUOTE_CHARACTERS_MAX] + "`"

@@ -29,7 +29,6 @@ from cortex.errors import Unavailable
 
 
 def abandon_session(ctx: JobContext, job: AbandonSession) -> SessionDetails:
-    """End a session and keep its files."""
     with opening.open_session(ctx, job) as (workspace, chosen):
         session_guards.require_open(chosen)
         owners.require_session_owner(workspace.work_db, ctx.caller, chosen, "abandon it")

@@ -44,7 +44,6 @@ class FlushMarks(NamedTuple):
 
 
 def select_unflushed(db: Tx, tree: int, changes: Sequence[PathChange]) -> list[PathChange]:
-    """Return the changes of a tree that have not been flushed to any target."""
     rows = db.execute("SELECT path, mark FROM flush_mark WHERE tree = ?", (tree,))
     flushed = {(path, msgspec.json.decode(mark, type=FlushMark).in_tree) for path, mark in rows}
     return [change for change in changes if (change.path, change.new) not in flushed]

@@ -29,14 +29,12 @@ _GIT_OPTIONS = ("-c", f"core.hooksPath={os.devnull}", "-c", "checkout.workers=0"
 
 
 def add_worktree(git: Git, folder: Path, branch: str, commit: str) -> None:
-    """Create a worktree for a commit, on a new branch."""
     git.run(*_GIT_OPTIONS, "worktree", "add", "--quiet", "-b", branch, str(folder), commit)
     if find_git_folders(folder) is None:
         raise Unavailable(f"git could not create a worktree in {folder}", "run `git worktree add` to see the error")
 
 
 def remove_worktree(git: Git, folder: Path) -> None:
-    """Remove a worktree and everything in it."""
     git.run(*_GIT_OPTIONS, "worktree", "remove", "--force", str(folder))
 
 
@@ -67,7 +65,6 @@ def copy_uncommitted(origin: Tree, committed: Tree, folder: Path, submodules: se
 
 
 def have_same_content(one: Path, other: Path) -> bool:
-    """Check whether two files exist and are equal."""
     try:
         filecmp.clear_cache()
         return filecmp.cmp(one, other, shallow=False)

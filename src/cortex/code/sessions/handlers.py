@@ -48,7 +48,6 @@ def show_status(ctx: JobContext, job: jobs.ShowSessionStatus) -> results.Session
 
 
 def diff_session(ctx: JobContext, job: jobs.DiffSession) -> results.SessionChanges:
-    """Return the patch from the session's base to its current files."""
 
     def describe() -> results.SessionChanges:
         trees = base, tree, _ = sides.open_sides(workspace, session)

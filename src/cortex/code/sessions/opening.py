@@ -58,7 +58,6 @@ def choose_session(ctx: JobContext, workspace: Workspace, name: str | None, root
 
 
 def open_named_target(ctx: JobContext, workspace: Workspace, name: str) -> Tree:
-    """Open and refresh the tree that a job's `into` names."""
     if ctx.caller.folder and name.startswith((".", "~", "/")):
         name = str(expand_folder(name, Path(ctx.caller.folder)))
     session = session_rows.find_session(workspace.work_db, name)
@@ -79,7 +78,6 @@ def is_writable(tree: Tree) -> bool:
 
 
 def describe_session(workspace: Workspace, session: CodeSession, notes: list[str]) -> SessionDetails:
-    """Describe a session's current state, read again from the database."""
     return SessionDetails(
         workspace=workspace.record.name,
         session=session_rows.read_again(workspace.work_db, session),

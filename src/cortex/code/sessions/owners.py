@@ -11,19 +11,16 @@ _HINT = "use the API key that created it, or one with the admin scope"
 
 
 def save_session_owner(tx: Tx, caller: JobCaller, session: CodeSession) -> None:
-    """Record the API key that started a session."""
     if caller.api_key:
         tx.execute("INSERT INTO session_owner VALUES (?, ?)", (session.id, caller.api_key))
 
 
 def save_tree_owner(tx: Tx, caller: JobCaller, tree: StoredTree) -> None:
-    """Record the API key that created a snapshot, fork or source."""
     if caller.api_key:
         tx.execute("INSERT INTO tree_owner VALUES (?, ?)", (tree.id, caller.api_key))
 
 
 def may_end(db: Tx, caller: JobCaller, session: CodeSession) -> bool:
-    """Check whether the caller may abandon or delete a session."""
     api_key = db.execute("SELECT api_key FROM session_owner WHERE session = ?", (session.id,)).get
     return _is_owner_or_admin(caller, api_key, session.agent) or was_merged_completely(db, session)
 
@@ -35,7 +32,6 @@ def require_session_owner(db: Tx, caller: JobCaller, session: CodeSession, actio
 
 
 def require_tree_owner(db: Tx, caller: JobCaller, tree: StoredTree) -> None:
-    """Raise Forbidden unless the caller may drop a snapshot, fork or source."""
     api_key = db.execute("SELECT api_key FROM tree_owner WHERE tree = ?", (tree.id,)).get
     if not _is_owner_or_admin(caller, api_key, tree.author):
         raise Forbidden(f"cannot drop {tree.name}: it does not belong to this API key", _HINT)

@@ -46,7 +46,6 @@ class MergePlan(NamedTuple):
 def plan_merge(
     ctx: JobContext, workspace: Workspace, session: CodeSession, into: Tree | None, decisions: MergeDecisions
 ) -> MergePlan:
-    """Plan the merge of a session into its target, or into another tree."""
     opened = sides.open_sides(workspace, session, into)
     base, tree = flush_marks.advance_base(workspace, session, opened), opened.tree
     target = into or require_target(session, opened.target)

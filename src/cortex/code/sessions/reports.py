@@ -56,7 +56,6 @@ def add_patches(old: Tree, new: Tree, files: Sequence[SessionFile]) -> list[Sess
 
 
 def add_units(workspace: Workspace, old: Tree, new: Tree, file: SessionFile) -> SessionFile:
-    """Return the file with its changed symbols added."""
     change = PathChange(file.path, old.files.get(file.old_path or file.path), new.files.get(file.path))
     units = peers.list_changed_units(workspace, old, new, change)
     return replace(file, units=[unit.describe() for unit in units if unit.unit.qualified_name])

@@ -123,7 +123,6 @@ class SessionCleanup(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """1 if any session had to be skipped, otherwise 0."""
         return int(bool(self.refused))
 
 

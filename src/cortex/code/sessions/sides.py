@@ -89,7 +89,6 @@ def get_base_row(workspace: Workspace, session: CodeSession) -> StoredTree:
 
 
 def get_stored_tree(workspace: Workspace, name: str) -> StoredTree:
-    """Return the stored tree with this name. Raises NotFound."""
     row = tree_rows.find_tree(workspace.work_db, name)
     if row is None:
         raise NotFound(f"the tree {name} was deleted")

@@ -34,7 +34,6 @@ FOLDERS_NAME = "sessions"
 
 
 def start_session(ctx: JobContext, job: StartSession) -> SessionDetails:
-    """Start a session, and run the project's `setup` in a new folder."""
     session_guards.compile_globs(*job.write, *job.read)
     place = find_target(ctx, job)
     notes: list[str] = []
@@ -67,7 +66,6 @@ def _read_commit(tree: Tree) -> str | None:
 
 
 def _choose_name(workspace: Workspace, wanted: str | None, suggestion: str = "") -> str:
-    """Return a name that no open session or stored tree uses."""
     db = workspace.work_db
     if wanted is None:
         names = chain(filter(None, [suggestion]), (f"s{number}" for number in count(session_rows.read_next_id(db))))

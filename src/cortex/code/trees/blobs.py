@@ -109,7 +109,6 @@ def open_regular(path: str) -> BinaryIO:
 
 
 def _open_handle(path: str) -> tuple[int, int]:
-    """Open a regular file, and return its descriptor and size."""
     handle = os.open(path, _OPEN_FLAGS)
     status = os.fstat(handle)
     if not stat.S_ISREG(status.st_mode):

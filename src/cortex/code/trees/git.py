@@ -96,14 +96,12 @@ class Git:
         return GitHead(paths.printable(reference.removeprefix(_BRANCH_PREFIX)) or None, commit)
 
     def find_commit(self, revision: str) -> str | None:
-        """Return the commit that a branch, tag or other revision names, or None."""
         if revision.startswith("-") or not revision.isprintable():
             return None
         answer = self.run("cat-file", "--batch-check=%(objectname)", stdin=f"{revision}^{{commit}}\n".encode()).strip()
         return answer if _OBJECT_ID.fullmatch(answer) else None
 
     def find_merge_base(self, one: str, other: str) -> str | None:
-        """Return the best common ancestor of two commits, or None."""
         return self.run("merge-base", one, other).strip() or None
 
     def list_commit(self, commit: str) -> dict[str, FileEntry]:
@@ -121,7 +119,6 @@ class Git:
         return files
 
     def open_submodule(self, path: str) -> "Git | None":
-        """Open the submodule at `path`, or return None if it is not checked out."""
         root = self.root / path
         folders = find_git_folders(root) if real_path(root) == root != self.root else None
         return Git(root, folders) if folders and folders.private != root else None
@@ -138,7 +135,6 @@ class Git:
         return {path.removeprefix("./") for path in matches.split("\0")[:-1]}
 
     def read_config(self) -> dict[str, str]:
-        """Return the effective git settings, by lowercase name."""
         pairs = (item.partition("\n") for item in self.run("config", "--list", "-z").split("\0"))
         return {name: value for name, _, value in pairs}
 
@@ -239,5 +235,4 @@ class Git:
 
 
 def config_arguments(options: dict[str, str]) -> list[str]:
-    """Return the `-c` arguments that pass these settings to git."""
     return [part for name, value in options.items() for part in ("-c", f"{name}={value}")]

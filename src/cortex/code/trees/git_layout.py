@@ -74,7 +74,6 @@ def name_worktree(root: Path, folders: GitFolders | None) -> str:
 
 
 def is_bare(common: Path) -> bool:
-    """Check whether a repository has no main worktree."""
     return _read_option(common, "bare").lower() == "true"
 
 

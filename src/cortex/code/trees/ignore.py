@@ -25,7 +25,6 @@ class GitRules:
         self._read_index()
 
     def is_tracked(self, path: str) -> bool:
-        """Check whether git tracks this file, or a file in this folder."""
         inner = self.relative(path)
         return inner in self.tracked.files or inner in self._tracked_folders
 
@@ -79,7 +78,6 @@ class FolderRules:
         self._files: dict[str, list[ignore_rules.IgnoreFile]] = {}
 
     def is_tracked(self, path: str) -> bool:
-        """Return False, since nothing is tracked without git."""
         return False
 
     def select_ignored(self, untracked: Mapping[str, bool]) -> Collection[str]:

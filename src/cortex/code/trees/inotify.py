@@ -88,7 +88,6 @@ class ChangeFeed:
         return changed | {""}
 
     def close(self) -> None:
-        """Release the watches."""
         self._fail("the tree is closed")
 
     def _decode(self, events: bytes, changed: set[str]) -> None:

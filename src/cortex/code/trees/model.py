@@ -91,7 +91,6 @@ def name_some(paths: list[str]) -> str:
 
 
 def compare_files(old: Mapping[str, FileEntry], new: Mapping[str, FileEntry]) -> list[PathChange]:
-    """Return the differences between two listings, ordered by path."""
     paths = [path for path, entry in new.items() if old.get(path) != entry]
     paths += old.keys() - new.keys()
     return [PathChange(path, old.get(path), new.get(path)) for path in sorted(paths)]

@@ -96,7 +96,6 @@ class OpenTrees:
         return self.open_revision(name, Git(start, folders) if folders else None)
 
     def open_revision(self, revision: str, git: Git | None) -> Tree:
-        """Open the tree of a branch, tag or commit."""
         try:
             commit = git.find_commit(revision) if git else None
         except Unavailable as error:
@@ -139,12 +138,10 @@ class OpenTrees:
         return tree
 
     def is_full(self) -> bool:
-        """Check whether more trees or files are open than the limits allow."""
         files = sum(len(tree.files) for tree in self.by_key.values())
         return len(self.by_key) > OPEN_TREES_MAX or (files > OPEN_FILES_MAX and len(self.by_key) > 2)
 
     def close_tree(self, key: Path | str) -> None:
-        """Close a tree if it is open."""
         if tree := self.by_key.pop(key, None):
             tree.close()
 

@@ -23,7 +23,6 @@ def ancestors(path: str) -> Iterator[str]:
 
 
 def is_below(path: str, folders: Container[str]) -> bool:
-    """Check whether a path is inside one of `folders`, at any depth."""
     return any(folder in folders for folder in ancestors(path))
 
 

@@ -45,7 +45,6 @@ class Tree:
         return f"{self._digest:016x}"
 
     def apply(self, changes: Iterable[PathChange]) -> None:
-        """Set the new entries of the changed paths."""
         for change in changes:
             self._digest ^= _hash_entry(change.path, self.files.pop(change.path, None))
             self._digest ^= _hash_entry(change.path, change.new)
@@ -54,7 +53,6 @@ class Tree:
             self.unindexed.add(change.path)
 
     def replace_files(self, files: Mapping[str, FileEntry]) -> None:
-        """Make the tree hold exactly these files."""
         self.apply(compare_files(self.files, files))
 
     def copy_files(self, other: "Tree") -> None:
@@ -83,7 +81,6 @@ class Tree:
         return content
 
     def get_entry(self, path: str) -> FileEntry:
-        """Return the entry of a file. Raises NotFound."""
         if path not in self.files:
             raise NotFound(f"there is no file {path} in {self.root or self.name}", "ignored files are left out")
         return self.files[path]
@@ -108,7 +105,6 @@ class Tree:
         raise Invalid(f"{path} leads into a loop of links")
 
     def list_skipped(self) -> list[SkippedPath]:
-        """Return the paths that exist but could not be added to the tree."""
         return []
 
     def list_notes(self) -> list[str]:
@@ -129,7 +125,6 @@ class Tree:
 
 
 def advance_revision(revision: str, change: PathChange) -> str:
-    """Return the revision that a tree has after a change."""
     return f"{int(revision, 16) ^ _hash_entry(change.path, change.old) ^ _hash_entry(change.path, change.new):016x}"
 
 

@@ -52,7 +52,6 @@ class FolderWalker:
         self._folders: dict[str, _Rules | None] = {}
 
     def poll(self) -> set[str]:
-        """Return the paths that may have changed since the last walk."""
         changed = self.feed.drain()
         changed |= {paths.parent(path) for path in changed if path.rpartition("/")[2] in _RULE_NAMES}
         for top, rules in self.repositories.items():
@@ -98,7 +97,6 @@ class FolderWalker:
             self.skipped[path] = SkippedPath(paths.printable(path) or ".", "unreadable", error.strerror or "")
 
     def find_repository(self, path: str) -> GitRules | None:
-        """Return the innermost repository or submodule that contains a path."""
         return next((self.repositories[top] for top in paths.ancestors(path) if top in self.repositories), None)
 
     def is_ignored(self, path: str) -> bool:

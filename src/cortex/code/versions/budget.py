@@ -30,11 +30,9 @@ class VersionBudget:
         return self.megabytes * 1_000_000
 
     def measure_room(self) -> int:
-        """Estimate the number of bytes left in the budget."""
         return self.limit_bytes + self._other_bytes - _measure_pages(self._db)
 
     def enforce(self) -> None:
-        """Prune if the budget is exceeded."""
         if self.measure_room() < 0:
             with transaction(self._db) as tx:
                 used = prune_versions(tx, int(self.limit_bytes * _TARGET_SHARE), self.limit_bytes)
@@ -54,7 +52,6 @@ def list_pinned(db: Tx) -> set[str]:
 
 
 def measure_versions(db: Tx, pinned: set[str]) -> int:
-    """Return the number of bytes that count against the budget."""
     return sum(_measure_contents(db, pinned).values()) + _ROW_BYTES * integer(db, "SELECT count(*) FROM version")
 
 

@@ -41,12 +41,10 @@ class WatchGap(NamedTuple):
 
 
 def note_start(folder: Path) -> None:
-    """Record that a watcher has started."""
     _write_period(folder, _WatchPeriod(times.now(), _read_time(folder / _WATCHED_NAME)))
 
 
 def note_heartbeat(folder: Path, *, has_ended: bool = False) -> None:
-    """Record that the watcher has run until now."""
     period = _read_period(folder)
     if period and period.has_ended != has_ended:
         _write_period(folder, msgspec.structs.replace(period, has_ended=has_ended))

@@ -40,5 +40,4 @@ class EarlyEdits:
             recording.record_paths(store, tree, row, [path for path in edited if paths.printable(path) == path])
 
     def close(self) -> None:
-        """Release the change feed."""
         self._tree.close()

@@ -54,7 +54,6 @@ class IdleFeed:
         return {root for path in changed if (root := self._roots_by_folder.get(paths.parent(path)))}
 
     def close(self) -> None:
-        """Release the watches."""
         if self._feed:
             self._feed.close()
 

@@ -17,7 +17,6 @@ _decoder = msgpack.Decoder(dict[str, tuple[str, int] | None])
 
 
 def store_listing(tx: Tx, tree: Tree) -> None:
-    """Store the files of a tree under its revision."""
     if tx.execute("SELECT 1 FROM listing WHERE revision = ?", (tree.revision,)).get:
         return
     parent = tx.execute("SELECT revision FROM listing WHERE parent IS NULL ORDER BY rowid DESC LIMIT 1").get
@@ -30,7 +29,6 @@ def store_listing(tx: Tx, tree: Tree) -> None:
 
 
 def read_listing(db: Tx, revision: str) -> dict[str, FileEntry]:
-    """Return the files of a stored revision. Raises Corrupt."""
     row = db.execute("SELECT parent, files FROM listing WHERE revision = ?", (revision,)).get
     packed = decompress(row[1]) if row else None
     if packed is None:
@@ -45,7 +43,6 @@ def read_listing(db: Tx, revision: str) -> dict[str, FileEntry]:
 
 
 def delete_unused_listings(tx: Tx) -> None:
-    """Delete the listings that no tree is based on."""
     tx.execute(
         "DELETE FROM listing WHERE revision NOT IN (SELECT base FROM tree"
         " UNION SELECT parent FROM listing JOIN tree ON tree.base = listing.revision WHERE parent NOT NULL)"

@@ -60,5 +60,4 @@ class FileVersion(Struct, frozen=True):
 
     @property
     def entry(self) -> FileEntry | None:
-        """The tree entry for this version, or None for a deletion."""
         return FileEntry(self.blob, self.mode or REGULAR) if self.blob else None

@@ -49,7 +49,6 @@ def format_patch(old: PatchSide, new: PatchSide) -> str:
 
 
 def format_hunks(old_text: str, new_text: str) -> Iterator[str]:
-    """Yield the lines of a unified diff's hunks, with their line endings."""
     old, new = (io.StringIO(text, newline="\n").readlines() for text in (old_text, new_text))
     for group in _LineMatcher(old, new).get_grouped_opcodes(_CONTEXT_LINES):
         first, last = group[0], group[-1]

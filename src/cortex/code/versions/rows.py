@@ -20,7 +20,6 @@ def find_tree(db: Tx, name: str) -> StoredTree | None:
 
 
 def list_trees(db: Tx, kind: StoredKind | None = None) -> list[StoredTree]:
-    """Return all stored trees, or those of one kind, newest first."""
     rows = db.execute("SELECT * FROM tree WHERE kind = coalesce(?, kind) ORDER BY id DESC", (kind,))
     return [StoredTree(*row) for row in rows]
 
@@ -56,7 +55,6 @@ def find_version(db: Tx, tree: int, path: str, number: int | None = None) -> Fil
 
 
 def has_version(db: Tx, path: str, blob: str) -> bool:
-    """Check whether a path had this content in any tree."""
     sql = "SELECT 1 FROM version WHERE tree IN (SELECT id FROM tree) AND path = ? AND oid = ? LIMIT 1"
     return bool(db.execute(sql, (path, blob)).get)
 
@@ -100,7 +98,6 @@ def list_versions(
 
 
 def set_author(tx: Tx, tree: int, version: FileVersion, author: str, cause: str) -> None:
-    """Set the author of a version that was recorded before its author was known."""
     tx.execute(
         "UPDATE version SET author = ?, cause = ? WHERE tree = ? AND path = ? AND number = ?",
         (author, cause, tree, version.path, version.version),
@@ -113,5 +110,4 @@ def pin_contents(tx: Tx, owner: str, blobs: Iterable[str]) -> None:
 
 
 def unpin_contents(tx: Tx, owner: str) -> None:
-    """Release all pins of an owner."""
     tx.execute("DELETE FROM pin WHERE owner = ?", (owner,))

@@ -39,7 +39,6 @@ def mask_hash(blob: str | None) -> str | None:
 
 
 def is_secret_file(path: str, content: bytes = b"") -> bool:
-    """Check whether a file's name or first bytes mark it as a secrets file."""
     parts = _BACKUP_ENDING.sub("", path.lower()).split("/")
     is_named = _SECRET_NAME.match(parts[-1]) or "/".join(parts[-2:]) in _NAMES
     return bool((is_named and not parts[-1].endswith(_TEMPLATE_ENDINGS)) or _KEY_FILE.search(content[:_SEARCHED_BYTES]))

@@ -52,7 +52,6 @@ class TreeStore:
         self.read_listing = lru_cache(_CACHED_LISTINGS)(partial(listings.read_listing, db))
 
     def name_root(self, root: Path) -> str:
-        """Return the name under which the versions of a folder are stored."""
         return MAIN_TREE_NAME if root == self.trees.root else str(root)
 
     def find_row(self, tree: Tree) -> StoredTree | None:
@@ -71,7 +70,6 @@ class TreeStore:
         return next(named, None)
 
     def open_tree(self, row: StoredTree) -> VirtualTree:
-        """Open a stored tree in its current state."""
         tree = self.trees.by_key.get(f"virtual/{row.id}")
         if not isinstance(tree, VirtualTree) or tree.row.created_at != row.created_at:
             tree = VirtualTree(row, self.trees)
@@ -101,7 +99,6 @@ class TreeStore:
         return {path: entry for path, entry in (self.read_listing(row.base) | latest).items() if entry}
 
     def list_changes(self, row: StoredTree) -> list[PathChange]:
-        """Return a stored tree's changes from its base, without opening the tree."""
         latest = rows.list_latest(self.db, row.id)
         changes = (PathChange(each.path, self.read_listing(row.base).get(each.path), each.entry) for each in latest)
         return [change for change in changes if change.old != change.new]
@@ -112,7 +109,6 @@ class TreeStore:
         return FileVersion(path, 1, entry.blob, entry.mode, at=row.created_at) if entry else FileVersion(path, 0)
 
     def read_latest(self, row: StoredTree, path: str) -> FileVersion:
-        """Return the current version of a path."""
         return rows.find_version(self.db, row.id, path) or self.read_base_version(row, path)
 
     def select_taken_by_removal(self, row: StoredTree) -> dict[str, FileVersion]:

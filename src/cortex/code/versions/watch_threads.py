@@ -126,7 +126,6 @@ class WatchThreads:
         self._threads: dict[Path, WatchThread] = {}
 
     def resume(self, code_folder: Path) -> None:
-        """Resume watching the workspaces that the previous worker watched."""
         orders = {path.parent: _read_order(path.parent) for path in code_folder.glob(f"[!.]*/{_ORDER_FILE_NAME}")}
         with self._lock:
             for place, folder in enumerate(sorted(orders, key=lambda folder: -orders[folder].used_at)):
@@ -159,7 +158,6 @@ class WatchThreads:
         return any(thread.order.always or time.time() - thread.used_at < idle_seconds for thread in running)
 
     def stop(self, folder: Path | None = None) -> None:
-        """Stop watching one workspace, or all."""
         with self._lock:
             stopped = [self._threads.pop(key) for key in list(self._threads) if folder in {None, key}]
         for thread in stopped:

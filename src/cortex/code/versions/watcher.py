@@ -101,7 +101,6 @@ class WorktreeWatcher:
         self.failures, self.count = [worktree.failure for worktree in ranked if worktree.failure], len(ranked)
 
     def close(self) -> None:
-        """Release the change feeds."""
         for worktree in self._worktrees.values():
             self._close(worktree)
         self._idle_feed.close()

@@ -38,7 +38,6 @@ def snapshot_tree(ctx: JobContext, job: jobs.SnapshotTree) -> results.CopiedTree
 
 
 def fork_tree(ctx: JobContext, job: jobs.ForkTree) -> results.CopiedTree:
-    """Fork a tree, including its uncommitted files."""
     with open_versions(ctx, job) as opened:
         return _copy_opened(opened, job.name, "virtual")
 

@@ -26,12 +26,10 @@ BATCH_BYTES_MAX = 256 << 20
 
 
 def create_file(ctx: JobContext, job: jobs.CreateFile) -> results.WrittenFile:
-    """Write a file that must not exist yet."""
     return write_file(ctx, jobs.WriteFile(**asdict(job), expected_version=0), _refuse_user_settings)
 
 
 def update_file(ctx: JobContext, job: jobs.UpdateFile) -> results.WrittenFile:
-    """Write a file that must already exist."""
     return write_file(ctx, job, VersionedTree.require_file)
 
 

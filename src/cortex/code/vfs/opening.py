@@ -45,7 +45,6 @@ class VersionedTree:
 
     @property
     def info(self) -> TreeInfo:
-        """The description of the tree that is included in every response."""
         tree = self.tree
         is_unversioned = tree.root is not None and not self.store.budget.megabytes
         return TreeInfo(
@@ -67,7 +66,6 @@ class VersionedTree:
         return [row.name for row in rows.list_trees(self.store.db, "disk") if row.name not in present]
 
     def open_other(self, name: str | None) -> "VersionedTree":
-        """Open another tree of the workspace, or return this one if `name` is None."""
         if name is None:
             return self
         tree = _find_tree(self.ctx, self.workspace, name, self.tree.root)
@@ -91,7 +89,6 @@ class VersionedTree:
         return FileVersion(path, 1, entry.blob, entry.mode) if entry else FileVersion(path, 0)
 
     def list_history(self, path: str) -> list[FileVersion]:
-        """Return all versions of one file, newest first."""
         changes = rows.list_file_versions(self.store.db, self.row.id, path) if self.row else []
         first = self.store.read_base_version(self.row, path) if self.row else self.find_latest(path)
         return [version for version in (*changes, first) if version.version]
@@ -125,7 +122,6 @@ class VersionedTree:
         return files[path]
 
     def check_reads(self, names: Sequence[str]) -> None:
-        """Check that the tree's session may read the paths, and record the reads."""
         guard_read(self.workspace, self.tree, names)
 
     def check_secret(self, path: str, content: bytes = b"") -> None:
@@ -143,7 +139,6 @@ class VersionedTree:
         return bool(self.is_removed and git and git.select_ignored([version.path]))
 
     def check_ignored(self, version: FileVersion) -> None:
-        """Raise Forbidden if `is_withheld` is true for a version."""
         if self.is_withheld(version):
             hint = "over the network, only an admin of all projects may read it"
             raise Forbidden(f"{version.path} is an ignored file", hint)

@@ -21,7 +21,6 @@ _NICENESS = 10
 
 
 def embed_tree(settings: Settings, caller: JobCaller, job: ExchangeVectors) -> None:
-    """Embed the job's tree at a low priority."""
     if sys.platform != "win32":
         os.nice(_NICENESS)
     share_resident_model(may_start=False)

@@ -85,7 +85,6 @@ def is_worker_running(files: WorkerFiles) -> bool:
 
 
 def is_background_busy(files: WorkerFiles) -> bool:
-    """Check whether any process is embedding in the background."""
     with files.open_file(files.folder / _LOCK_NAME) as handle, try_lock(handle) as is_ours:
         return not is_ours
 

@@ -49,7 +49,6 @@ class JobRunner:
         progress: Progress,
         is_cancelled: Callable[[], bool],
     ) -> Struct:
-        """Run a job in the calling thread."""
         ctx = JobContext(
             caller,
             settings,

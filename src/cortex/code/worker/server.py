@@ -80,7 +80,6 @@ class WorkerServer(DaemonServer):
         super().close()
 
     def follow_order(self, connection: Connection, order: bytes) -> bool:
-        """Run the job that `order` describes."""
         try:
             if self.connections > JOBS_MAX:
                 raise Unavailable(

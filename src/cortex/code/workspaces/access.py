@@ -54,12 +54,12 @@ class OpenedTree(NamedTuple):
 
 
 def ask_tree(
-    ctx: JobContext, job: TreeJob[Any], question: Callable[[OpenedTree], T], deadline: float | None = None
+    ctx: JobContext, job: TreeJob[Any], query: Callable[[OpenedTree], T], deadline: float | None = None
 ) -> T:
-    """Run a query on the job's tree. It is retried if a file or the index changes while it runs."""
+    """Run `query` on the job's tree. It is retried if a file or the index changes while it runs."""
     target = find_target(ctx, job)
     with use_workspace(ctx, target.record) as workspace:
-        return workspace.retry(lambda: question(_open_target(ctx, workspace, target, deadline)))
+        return workspace.retry(lambda: query(_open_target(ctx, workspace, target, deadline)))
 
 
 @contextmanager
@@ -133,7 +133,6 @@ def choose_record(ctx: JobContext, records: list[WorkspaceRecord], name: str | N
 
 
 def expand_folder(text: str, start: Path) -> Path:
-    """Return the real, absolute path of a folder that a user typed."""
     return real_path(start / os.path.expanduser(text))  # noqa: PTH111 (Path.expanduser raises for an unknown user)
 
 

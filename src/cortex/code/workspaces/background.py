@@ -21,7 +21,6 @@ _WARM_SECONDS_MAX = 2.0
 
 
 def finish_indexing(view: IndexedTree) -> Iterator[None]:
-    """Continue indexing the files that a query left unindexed at its deadline."""
     while view.tree.unindexed:
         deadline = time.monotonic() + _INDEX_STEP_SECONDS
         view.catch_up(silent, deadline)

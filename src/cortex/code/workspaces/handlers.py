@@ -80,7 +80,6 @@ def list_workspaces(ctx: JobContext, job: jobs.ListWorkspaces) -> WorkspaceList:
 
 
 def show_workspace(ctx: JobContext, job: jobs.ShowWorkspace) -> WorkspaceDetails:
-    """Describe a workspace without scanning its folders."""
     with access.open_workspace(ctx, job) as workspace:
         return _describe_workspace(workspace)
 

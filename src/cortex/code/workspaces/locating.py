@@ -35,7 +35,6 @@ class TreeLocation(NamedTuple):
     git_folder: Path | None = None
 
     def belongs_to(self, record: WorkspaceRecord) -> bool:
-        """Check whether this tree belongs to the workspace."""
         same_repository = self.git_folder is not None and str(self.git_folder) == record.git_folder
         return same_repository or str(self.workspace_root) == record.root
 

@@ -87,7 +87,6 @@ def create_workspace(
 
 
 def delete_workspace(folder: Path, record: WorkspaceRecord) -> None:
-    """Remove the index and the database of a workspace."""
     with _lock_registry(folder):
         shutil.rmtree((folder / record.id).rename(folder / _SCRATCH_NAME))
 

@@ -29,7 +29,6 @@ def compile_globs(*globs: str) -> GitIgnoreSpec:
 
 
 def may_write(session: CodeSession, path: str) -> bool:
-    """Check whether the session's write globs cover a path."""
     return not session.write or compile_globs(*session.write).match_file(path)
 
 

@@ -23,13 +23,11 @@ _RECENT_VERSIONS_MAX = 5_000
 
 
 def find_session(db: Tx, name: str) -> CodeSession | None:
-    """Return the session with this name, or else with this id."""
     sessions = _select(db, "name = :name", name=name) or _select(db, "id = :name", name=name)
     return sessions[0] if sessions else None
 
 
 def read_again(db: Tx, session: CodeSession) -> CodeSession:
-    """Reload a session from the database."""
     return next(iter(_select(db, "id = :id", id=session.id)), session)
 
 
@@ -74,12 +72,10 @@ def list_virtual_writers(db: Tx, paths: Collection[str] | None, limit: int) -> l
 
 
 def read_next_id(db: Tx) -> int:
-    """Return the id that the next session will get."""
     return integer(db, "SELECT coalesce(max(seq), 0) + 1 FROM sqlite_sequence WHERE name = 'session'")
 
 
 def insert_session(tx: Tx, session: CodeSession, tree: int | None = None) -> CodeSession:
-    """Insert a session and return it with its id."""
     values = asdict(session) | {"write": json.dumps(session.write), "read": json.dumps(session.read), "tree": tree}
     return replace(session, id=tx.execute(_INSERT, values).get)
 
@@ -123,7 +119,6 @@ def list_resolutions(db: Tx, session: CodeSession) -> list[ConflictResolution]:
 
 
 def save_resolution(tx: Tx, session: CodeSession, resolution: ConflictResolution) -> None:
-    """Add or replace a decision."""
     values = (session.id, *astuple(resolution))
     tx.execute("INSERT OR REPLACE INTO session_resolution VALUES (?, ?, ?, ?, ?, ?)", values)
 
@@ -135,7 +130,6 @@ def clear_merge_state(tx: Tx, session: CodeSession) -> None:
 
 
 def list_merges(db: Tx, session: CodeSession) -> list[SessionMergeRecord]:
-    """Return the merges of a session, oldest first."""
     rows = db.execute("SELECT record FROM session_merge WHERE session = ? ORDER BY id", (session.id,))
     return [msgspec.json.decode(record, type=SessionMergeRecord) for (record,) in rows]
 

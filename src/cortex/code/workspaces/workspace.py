@@ -188,7 +188,6 @@ class Workspace(Resident):
         return compare_trees(against or self.trees.open_commit(tree.head.commit), tree)
 
     def merge_base(self, tree: Tree, other: Tree) -> Tree | None:
-        """Open the last commit that two refreshed trees share, or return None."""
         ours, theirs = tree.head.commit, other.head.commit
         if not (self.trees.git and ours and theirs):
             return None

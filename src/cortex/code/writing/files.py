@@ -64,7 +64,6 @@ def write_files(workspace: Workspace, tree: Tree, batch: WriteBatch) -> list[Fil
 
 
 def write_new_folder(workspace: Workspace, root: Path, files: Sequence[FileWrite]) -> None:
-    """Write files into an empty folder that is not a tree of the workspace."""
     absent = [FileVersion(file.path, 0) for file in files]
     _run_journal(workspace, root, _plan_steps(workspace, WriteBatch(files, ""), absent), lambda _tx: None)
 

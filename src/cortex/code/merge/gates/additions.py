@@ -122,7 +122,6 @@ def _collect_names(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePa
 
 
 def _list_new_code(outlines: Three[Outline], side: Outline) -> Iterator[tuple[NamePath, bytes]]:
-    """Yield the outermost declarations that only this side has, except tests."""
     declared = [Occurrence(path, nodes[0]) for path, nodes in side.declarations.items()]
     for path, node in _list_own(outlines, side, declared):
         if outlines.base.find_scope(path) == path[:-1] and not any(map(_TEST.match, path)):
@@ -139,7 +138,6 @@ def _is_plain_quantity(literal: Occurrence, scope: NamePath, known: Counter[tupl
 
 
 def _is_constant_value(literal: Occurrence) -> bool:
-    """Check whether a literal is the value of a constant or an enum member."""
     return literal.owner[-1][:1].isupper() or any(each.kind in ENUM_BODIES for each in literal.node.list_ancestors())
 
 

@@ -130,7 +130,6 @@ def _find_short_calls(base: Outline, changer: Outline, user: Outline) -> Iterato
 
 
 def _list_calls(root: MergeNode, unit: str) -> Iterator[Node]:
-    """Yield the argument list of each call of `unit`."""
     for name in find_calls(root, unit):
         node = root.raw.descendant_for_byte_range(name.end_byte, name.end_byte + 1)
         if node and node.parent and node.parent.type in _ARGUMENT_LISTS:
@@ -138,7 +137,6 @@ def _list_calls(root: MergeNode, unit: str) -> Iterator[Node]:
 
 
 def _read_signatures(nodes: list[MergeNode]) -> set[_Signature]:
-    """Return one signature for each overload."""
     return {_read_signature(parameters) for node in nodes if (parameters := _find_parameters(node))}
 
 

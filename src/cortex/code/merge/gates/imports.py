@@ -20,7 +20,6 @@ def list_imports(node: MergeNode) -> Iterator[MergeNode]:
 
 
 def map_imported_names(root: MergeNode) -> dict[bytes, set[bytes]]:
-    """Map each imported name to all the targets that it is bound to."""
     targets: dict[bytes, set[bytes]] = {}
     if read_bindings := _READERS.get(root.language):
         for node in list_imports(root):

@@ -204,7 +204,6 @@ def _is_member_left_undefined(name: bytes, base: MergeNode, remover: MergeNode, 
 
 
 def _count_member_roles(root: MergeNode, name: bytes) -> Counter[tuple[str, str]]:
-    """Count the definitions and uses of a member, by the name of its type."""
     units, roles = UnitFinder(root), Counter[tuple[str, str]]()
     for node in find_identifiers(root, name):
         function = units.find_function(node.start_byte)
@@ -241,7 +240,6 @@ def _creates_attribute(node: Node, language: str) -> bool:
 
 
 def find_calls(root: MergeNode, unit: str) -> Iterator[Node]:
-    """Find the calls of a function or method in a file, by name."""
     *owners, name = re.split(r"\.|::", unit)
     if name in _OPERATORS:
         yield from _find_operators(root, *_OPERATORS[name])

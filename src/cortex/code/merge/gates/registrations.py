@@ -25,7 +25,6 @@ def list_route_calls(text: bytes) -> Iterator[tuple[set[bytes], bytes]]:
 
 
 def list_command_words(text: bytes) -> Iterator[bytes]:
-    """Yield the flags and subcommands that the code adds to a command line."""
     for receiver, method, arguments in _list_shared_calls(text):
         strings: list[bytes] = _STRING.findall(arguments)
         if _OPTION.fullmatch(method):

@@ -35,7 +35,6 @@ def find_overrun_comments(node: Node, source: bytes) -> list[Node]:
 
 
 def _list_last_comments(node: Node) -> Iterator[Node]:
-    """Yield the comments after the last code in a node, in reverse order."""
     for child in reversed(node.children):
         if child.type not in COMMENTS:
             yield from _list_last_comments(child)

@@ -171,7 +171,6 @@ def is_file_header(node: MergeNode) -> bool:
 
 
 def _belongs_to_next(annotations: list[MergeNode], node: MergeNode) -> bool:
-    """Check whether these comments and attributes belong to the node below them."""
     if is_file_header(annotations[0]) and not node.is_comment:
         return False
     return node.source.count(b"\n", annotations[-1].end, node.start) <= 1

@@ -45,7 +45,6 @@ def _choose_for_body(node: MergeNode) -> ListRule:
 
 
 def _choose_for_conditional(node: MergeNode) -> ListRule | None:
-    """Treat an include guard as a list of declarations."""
     is_guard = node.parent and node.parent.parent is None and node.find_child("#ifndef")
     return _DECLARATIONS if is_guard and not node.find_field("alternative") else None
 
@@ -210,6 +209,5 @@ _RULES = {
 
 
 def find_list_rule(node: MergeNode) -> ListRule | None:
-    """Return the merge rule for a list node, or None if the node is not a list."""
     rule = _RULES.get((node.language, node.kind))
     return rule(node) if callable(rule) else rule

@@ -52,7 +52,6 @@ def key_elements(lists: Sequence[ElementList], rule: ListRule) -> list[KeyedElem
 
 
 def group_by_predecessor(keys: list[ElementKey], anchors: set[ElementKey]) -> dict[ElementKey | None, list[ElementKey]]:
-    """Group the keys that are not anchors by the nearest anchor before them."""
     groups: dict[ElementKey | None, list[ElementKey]] = {}
     anchor = None
     for key in keys:

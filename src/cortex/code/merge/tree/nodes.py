@@ -47,12 +47,10 @@ class MergeNode:
 
     @property
     def line_prefix(self) -> bytes:
-        """The text before the node on its first line."""
         return self.source[self.source.rfind(b"\n", 0, self.start) + 1 : self.start]
 
     @property
     def following_space(self) -> bytes:
-        """The white space after the node."""
         match = _SPACE.match(self.source, self.end)
         return match[0] if match else b""
 
@@ -65,7 +63,6 @@ class MergeNode:
         return self._children
 
     def find_field(self, *fields: str) -> "MergeNode | None":
-        """Return the child in the first of these fields that the node has."""
         return next((child for field in fields for child in self.children if child.field == field), None)
 
     def read_field(self, *fields: str) -> bytes:

@@ -61,7 +61,6 @@ def _is_same_element(row: Three[ListElement]) -> bool:
 
 
 def _read_identity(item: MergeNode) -> set[bytes]:
-    """Return the `id` and `name` entries of an object in a list."""
     while item.kind in {"block_sequence_item", "block_node", "flow_node"}:
         item = item.children[-1]
     entries = (child for child in item.children if child.kind in KEYED_ENTRIES)

@@ -38,7 +38,6 @@ def list_misplaced_fields(body: MergeNode) -> Iterator[bytes]:
 
 
 def is_required_field(member: MergeNode) -> bool:
-    """Check whether a member is a Python record field without a default."""
     return bool(_find_field(member) and not _has_default(member) and member.parent and _is_record(member.parent))
 
 
@@ -99,7 +98,6 @@ def _parse_value(text: bytes) -> bytes | int:
 
 
 def _read_class_head(body: MergeNode) -> bytes:
-    """Return the decorators, name and bases of the Python class with this body."""
     if body.field != "body" or body.parent is None or body.parent.kind != "class_definition":
         return b""
     outer = body.parent.parent

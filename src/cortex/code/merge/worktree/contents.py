@@ -43,11 +43,9 @@ class ContentMerger:
         self._files = files
 
     def list_entries(self, places: Three[str | None]) -> Three[FileEntry | None]:
-        """Return the file's entry in each tree."""
         return Three(*(tree.files[path] if path else None for tree, path in zip(self.trees, places, strict=True)))
 
     def take_side(self, places: Three[str | None], side: Side) -> MergedContent:
-        """Return one side's version of the file."""
         tree, path = self.trees.get(side), places.get(side)
         assert path is not None
         return MergedContent(tree.files[path], partial(tree.read, path))
@@ -59,7 +57,6 @@ class ContentMerger:
         return "theirs" if resolution and resolution.choice == "theirs" else "ours"
 
     def merge(self, path: str, places: Three[str | None]) -> MergedContent:
-        """Merge the content and mode of the file that will be at `path`."""
         entries = self.list_entries(places)
         if entry := entries.merge_trivially():
             return self.take_side(places, "ours" if entry == entries.ours else "theirs")

@@ -29,7 +29,6 @@ class DraftTree(Tree):
         self._readers[path] = read
 
     def remove_file(self, path: str) -> None:
-        """Remove a file if it exists."""
         self.apply([PathChange(path, None, None)])
 
     def take_files(self, source: Tree, paths: Iterable[str]) -> None:

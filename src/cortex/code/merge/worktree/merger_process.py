@@ -16,7 +16,6 @@ MEMORY_BYTES_MAX = 1 << 30
 
 
 def serve() -> None:
-    """Handle requests from standard input until it is closed."""
     answers = open_response_pipe()
     limit_own_memory()
     while request := read_frame(sys.stdin.buffer):

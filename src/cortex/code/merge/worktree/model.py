@@ -34,11 +34,9 @@ class TreeConflict(Struct, frozen=True, kw_only=True):
 
     @property
     def texts(self) -> dict[str, str]:
-        """The texts that are present, by field name."""
         texts = {"base": self.base, "ours": self.ours, "theirs": self.theirs, "proposal": self.proposal}
         return {name: text for name, text in texts.items() if text is not None}
 
     def abridge(self, chars: int) -> "TreeConflict":
-        """Return the conflict with each text truncated to `chars` characters."""
         cut = {name: text[:chars] for name, text in self.texts.items() if len(text) > chars}
         return replace(self, abridged=True, **cut) if cut else self

@@ -88,7 +88,6 @@ def _check_syntax(
 
 
 def _list_new_lines(trees: Three[Tree], file: TrackedFile, side: Side) -> set[str]:
-    """Return the stripped lines that a side added to a file."""
     before, after = file.places.base, file.places.get(side)
     if after is None or (before and trees.base.files[before] == trees.get(side).files[after]):
         return set()

@@ -54,13 +54,11 @@ def find_folder_moves(new: Tree, renames: Mapping[str, str]) -> dict[str, str]:
 
 
 def follow_folder_moves(path: str, moves: Mapping[str, str]) -> str:
-    """Return the new location of a path after these folder moves."""
     folder = next((folder for folder in paths.ancestors(path) if folder in moves), None)
     return path if folder is None else paths.join(moves[folder], path.removeprefix(f"{folder}/"))
 
 
 def list_folders(files: Iterable[str]) -> set[str]:
-    """Return all ancestor folders of these files."""
     parents = set(map(paths.parent, files))
     return parents.union(*map(paths.ancestors, parents))
 

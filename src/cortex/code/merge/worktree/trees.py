@@ -28,7 +28,6 @@ class TrackedFile:
     was_displaced: bool = False
 
     def list_paths(self) -> set[str]:
-        """Return the file's paths in all trees, including the merged one."""
         return {path for path in (*self.places, self.path) if path}
 
 
@@ -40,7 +39,6 @@ class MergedTree(NamedTuple):
 
 
 def merge_trees(merger: ContentMerger) -> MergedTree:
-    """Merge the trees of `merger`, and record conflicts in `merger.decisions`."""
     trees, decisions = merger.trees, merger.decisions
     changes = {side: compare_files(trees.base.files, trees.get(side).files) for side in OTHER_SIDE}
     renames = {side: find_renames(trees.base, trees.get(side), changes[side]) for side in OTHER_SIDE}
