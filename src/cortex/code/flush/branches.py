@@ -103,7 +103,9 @@ def move_branch(git: Git, branch: str, expected: str | None, commit: str) -> Non
         git.run(*config_arguments(_OPTIONS), *arguments, writing={})
     except Unavailable:
         if read_branch(git, branch) != expected:
-            raise SyncConflict(f"the branch {branch} moved during the write; nothing was written", "try again") from None
+            raise SyncConflict(
+                f"the branch {branch} moved during the write; nothing was written", "try again"
+            ) from None
         raise
 
 

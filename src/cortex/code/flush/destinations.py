@@ -260,7 +260,8 @@ def open_destination(ctx: JobContext, workspace: Workspace, source: FlushSource,
     root = _find_folder(ctx, workspace, job.to) if job.to else _find_origin(workspace, source)
     if root is None:
         raise NotFound(
-            f"no default target: {source.name} has ended, or its origin is gone or on another branch", "specify a folder or a branch"
+            f"no default target: {source.name} has ended, or its origin is gone or on another branch",
+            "specify a folder or a branch",
         )
     if root == source.tree.root:
         raise Invalid(f"cannot flush a session to its own folder {root}", "specify another folder or a branch")

@@ -97,7 +97,9 @@ def list_runs(ctx: JobContext, job: jobs.ListCommandRuns) -> CommandRuns:
 
 def _require_admin(ctx: JobContext) -> None:
     if not ctx.caller.may_register:
-        raise Forbidden("only an admin may change workspace commands", "use an admin key that is not limited to projects")
+        raise Forbidden(
+            "only an admin may change workspace commands", "use an admin key that is not limited to projects"
+        )
 
 
 def _preview(plan: FlushPlan, order: FlushOrder) -> FlushReport:

@@ -53,9 +53,7 @@ class OpenedTree(NamedTuple):
         return self.view.has_file(path) or self.view.has_folder(path)
 
 
-def ask_tree(
-    ctx: JobContext, job: TreeJob[Any], query: Callable[[OpenedTree], T], deadline: float | None = None
-) -> T:
+def ask_tree(ctx: JobContext, job: TreeJob[Any], query: Callable[[OpenedTree], T], deadline: float | None = None) -> T:
     """Run `query` on the job's tree. It is retried if a file or the index changes while it runs."""
     target = find_target(ctx, job)
     with use_workspace(ctx, target.record) as workspace:
