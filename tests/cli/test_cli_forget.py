@@ -65,6 +65,13 @@ def test_bulk_forget_requires_yes_and_matches_all_tags() -> None:
     assert "invalid" == run([*words, "12345678"]).error_kind
 
 
+def test_forget_by_filter_says_that_other_projects_are_left() -> None:
+    store("other", "elsewhere", "--tag", "a")
+
+    assert b"--all-projects" in drive(["forget", "--tag", "a", "--yes"])[2]
+    assert b"--all-projects" not in drive(["forget", "--tag", "a", "--yes", "--all-projects"])[2]
+
+
 @pytest.mark.usefixtures("at_terminal")
 def test_fact_stored_during_the_prompt_is_not_erased(monkeypatch: pytest.MonkeyPatch) -> None:
     store("seen")

@@ -86,6 +86,9 @@ class RemoveCommand(OperationCommand):
             "project": global_options.project,
             "yes": yes or bool(ids and not _can_prompt(global_options)),
         }
+        has_scope = ids or global_options.project or selector.keys() & {"all_projects", "whole_project"}
+        if not (has_scope or global_options.json):
+            terminal.note(["the filters cover only the current project; add --all-projects to cover every project"])
         return _remove_many(_choose_removal(self.operation).many, data, global_options)
 
     def _remove_one(self, data: dict[str, object], options: Globals) -> int:
