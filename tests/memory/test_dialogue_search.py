@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 import pytest
 
-from cortex.memory.search.named_months import Month, find_months
 from cortex.ops.facts.write import NewFact
 from cortex.requests import RetractFact, SearchFacts, StoreFacts
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -110,12 +109,3 @@ def test_turns_of_the_named_month_or_just_after_it_come_first(memory):
     days = {"June 2025": "2025-06-20", "December 2024": "2025-01-05", "2025-08": "2025-08-11", "July": "2024-06-20"}
 
     assert days == {when: memory.call(SearchFacts(query=f"camping in {when}")).hits[0].fact.thread for when in days}
-
-
-def test_months_are_distinguished_from_other_words_and_names():
-    assert [Month(5, 2023)] == find_months("on May 8, 2023") == find_months("8 May, 2023") == find_months("2023年5月")
-    assert [Month(3, None)] == find_months("was war im März") == find_months("in march")
-    assert [] == find_months("May I see the protest march") == find_months("what did June say", names=["June"])
-    assert [Month(9, 2022)] == find_months("on 5 Sept, 2022") == find_months("Sep 5th 2022")
-    assert [5, 6] == [month.number for month in find_months("between May and June")]
-    assert [] == find_months("port 8080 may be open, says Jan")

@@ -1,7 +1,6 @@
 """Briefings after weeks of use: fading, folding, budget shares and later facts."""
 
 from collections import Counter
-from contextlib import closing
 
 import pytest
 from hypothesis import given, settings
@@ -9,12 +8,8 @@ from hypothesis import strategies as st
 from test_recall import check, contents, fact, recall
 
 from cortex.base import token_count
-from cortex.memory.anchors.briefing import BriefingAnchors
-from cortex.memory.lookup import Filters
-from cortex.memory.prompts import word_match
-from cortex.memory.recall import briefings, essentials
+from cortex.memory.recall import briefings
 from cortex.memory.recall.arranging import Arrangement
-from cortex.memory.time_view import TimeView
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import NewFact, StoreFacts
@@ -202,17 +197,3 @@ def test_a_full_briefing_skips_the_date_and_status_of_decision_records(memory: M
 
     assert "Queues" not in recall(memory).text
     assert 2 == recall(memory, max_tokens=10_000).text.count("Queues")
-
-
-def test_the_functions_of_earlier_versions_still_select_facts(memory: Memory) -> None:
-    stored = memory.store("The ledger export quotes semicolons")
-    filters, view = Filters(projects=(stored.project,)), TimeView(memory.clock.at)
-
-    with closing(memory.sql()) as tx:
-        facts, apart = essentials.essential_facts(tx, filters, view, max_tokens=500, now=memory.clock.at)
-        matches = word_match.match_words(tx, "fix semicolons in the ledger export", filters, view)
-        assert [] == word_match.read_facts(tx, [1], Filters(projects=("other",)), view)
-        assert facts == word_match.read_facts(tx, [1], filters, view) == [match.fact for match in matches]
-
-    assert [stored.id] == [one.id for one in BriefingAnchors().arrange(facts, apart)]
-    assert briefings.RANKS["decision"] < briefings.RANK_OTHER

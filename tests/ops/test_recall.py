@@ -225,10 +225,11 @@ NEARLY = st.lists(st.sampled_from(["alpha", "beta", "gamma", "delta", "not", "7"
 def test_folding_preserves_order_and_is_idempotent(texts: list[str]) -> None:
     facts = [fact(text, id=str(number), key=None) for number, text in enumerate(texts)]
 
-    kept = folding.fold_repeats(facts)
+    repeats = folding.find_repeats(facts)
+    kept = [one for one in facts if one.id not in repeats]
 
     assert facts[:1] == kept[:1]
-    assert [one for one in facts if one in kept] == kept == folding.fold_repeats(kept)
+    assert {} == folding.find_repeats(kept)
 
 
 def test_contradicting_fact_is_marked(memory: Memory) -> None:

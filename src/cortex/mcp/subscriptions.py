@@ -5,7 +5,6 @@ resources read again, with the subscriber's permissions.
 """
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -27,7 +26,6 @@ from cortex.mcp.session import ClientSession, protocol_error
 MCP_WATCHED_MAX = 100
 MCP_WATCH_MS = 200
 
-logger = logging.getLogger(__name__)
 
 # Called with the URI of a changed resource.
 Notify = Callable[[str], Awaitable[None]]

@@ -1,7 +1,6 @@
 """The attack matrix: every attack at every level, and the findings of verifiers with each kind of saved evidence."""
 
 import shutil
-import tempfile
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from types import MappingProxyType
@@ -51,12 +50,6 @@ def find_undetected(results: Iterable[AttackRow]) -> set[tuple[str, str]]:
         findings = {*row.owner, *row.facts, *(row.outsider or ())} - {verifiers.UNCHECKED}
         detected[row.attack, row.level] = detected.get((row.attack, row.level), False) or bool(findings)
     return {key for key, findings in detected.items() if not findings and not BY_NAME[key[0]].allowed}
-
-
-def run_matrix(seed: int = 0, progress: Progress = silent) -> list[AttackRow]:
-    """Run every attack at every level. The result depends only on the seed. Takes about two minutes."""
-    with tempfile.TemporaryDirectory(prefix="cortex-attacks-") as name:
-        return list(rows(Path(name), seed, progress))
 
 
 def rows(folder: Path, seed: int, progress: Progress, runs: Sequence[tuple[Attack, str]] = ()) -> Iterator[AttackRow]:

@@ -22,7 +22,6 @@ HUB = "Acme"
 
 _SEED = "cortex benchmark: graph"
 _VERBS = ("uses", "depends on", "replaces", "calls", "is part of", "came after", "is slower than", "and")
-_TAGS = ("billing", "shipping", "search", "infra")
 _HOPS = 3
 _BATCH = 100
 _FACTS_PER_NAME = 5

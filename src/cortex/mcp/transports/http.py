@@ -1,7 +1,6 @@
 """The ASGI application for all network transports of MCP, which are chosen by path and first request."""
 
 import asyncio
-import logging
 from contextlib import AsyncExitStack
 from typing import Any
 from urllib.parse import parse_qs
@@ -22,8 +21,6 @@ from cortex.mcp.transports.http_sessions import SESSION, VERSION, HttpSessions
 from cortex.mcp.transports.websocket_sse import SseTransport, WebSocketTransport
 from cortex.server.body_budget import BodyBudget, replay_first
 from cortex.server.request_info import request_info
-
-logger = logging.getLogger("cortex.mcp.network")
 
 
 class McpHttpApp:

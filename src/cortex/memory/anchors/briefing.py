@@ -18,9 +18,6 @@ class BriefingAnchors(Struct):
     nearby: Sequence[Fact] = ()
     anchored: list[Fact] = []
 
-    def arrange(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
-        return self.attach_states(self.add_nearby(facts, apart))
-
     def add_nearby(self, facts: list[Fact], apart: frozenset[str]) -> list[Fact]:
         """Insert the `nearby` facts after the leading pinned facts and preferences."""
         if not self.nearby:

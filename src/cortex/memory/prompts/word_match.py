@@ -178,10 +178,6 @@ class WordMatcher:
         return dict(rows)
 
 
-def match_words(tx: Tx, prompt: str, filters: Filters, view: TimeView) -> list[PromptMatch]:
-    return WordMatcher(tx, prompt, filters, view).match_facts(SCORE_MIN)
-
-
 def split_passages(text: str, start: int = 0) -> Iterator[str]:
     """Split a long text into passages that end at a line or sentence, with an ellipsis at each cut."""
     while len(text) - start > PASSAGE_CHARS:

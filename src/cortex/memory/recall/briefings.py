@@ -13,7 +13,7 @@ from cortex.db.connect import Tx
 from cortex.memory import unvouched
 from cortex.memory.lookup import Filters
 from cortex.memory.model import Contradicts, Fact, Objection
-from cortex.memory.recall import arranging, fact_lines, folding, ranks
+from cortex.memory.recall import arranging, fact_lines, folding
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, LineWriter
 from cortex.memory.time_view import Period
@@ -25,9 +25,6 @@ LASTING_PART = 4
 COUNTED_MAX = 150
 _COUNT_BUDGET_MIN = 150
 _LONGEST_COUNT = 9_999
-
-# Programs import these from here.
-RANKS, RANK_OTHER = ranks.RANKS, ranks.RANK_OTHER
 
 # The notes for a query that no fact matches.
 NOTHING_CLOSE = "Found nothing close to the question."

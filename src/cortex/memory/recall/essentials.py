@@ -61,14 +61,7 @@ class Essentials(Struct, frozen=True):
 
 
 def brief_essentials(
-    tx: Tx,
-    filters: Filters,
-    view: TimeView,
-    *,
-    max_tokens: int,
-    now: str,
-    notes: Sequence[str] = (),
-    anchors: BriefingAnchors | None = None,
+    tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int, now: str, anchors: BriefingAnchors | None = None
 ) -> Briefing:
     filters = filters.without_false(view.known_at)
     candidates = select_essentials(tx, filters, view, max_tokens=max_tokens)
@@ -79,7 +72,6 @@ def brief_essentials(
         max_tokens=max_tokens,
         now=now,
         apart=candidates.apart,
-        notes=notes,
         links=arranged,
         unread=arranging.count_unread(candidates.unread, candidates.facts, arranged),
     )
@@ -106,14 +98,6 @@ def select_essentials(tx: Tx, filters: Filters, view: TimeView, *, max_tokens: i
     facts = list({fact.id: fact for fact in facts}.values())
     apart |= unvouched.unvouched_ids(tx, (fact for fact in facts if fact.pinned))
     return Essentials(sorted(facts, key=lambda fact: (fact.id in apart, ranks.rank_fact(fact))), apart, unread)
-
-
-def essential_facts(
-    tx: Tx, filters: Filters, view: TimeView, *, max_tokens: int, now: str
-) -> tuple[list[Fact], frozenset[str]]:
-    """Return the facts of `select_essentials` and the unvouched ids. Fading depends on `view`, not on `now`."""
-    candidates = select_essentials(tx, filters, view, max_tokens=max_tokens)
-    return candidates.facts, candidates.apart
 
 
 def find_pinned(tx: Tx, filters: Filters, view: TimeView) -> list[Fact]:

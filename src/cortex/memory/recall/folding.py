@@ -15,12 +15,6 @@ _STEM_CHARS = 4
 _DATE_CHARS = len("2026-01-31")
 
 
-def fold_repeats(facts: Sequence[Fact]) -> list[Fact]:
-    """Drop the facts that certainly say the same as an earlier one (see `normal_form`)."""
-    repeated = find_repeats(facts)
-    return [fact for fact in facts if fact.id not in repeated]
-
-
 def find_repeats(facts: Sequence[Fact]) -> dict[str, Fact]:
     """Map the id of each repeat to the earlier fact that it repeats."""
     repeated = {}

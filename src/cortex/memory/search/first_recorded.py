@@ -4,9 +4,6 @@ Ranking uses this time, so that a restored database gives the same results as th
 the time in it is validated and can only make a fact older.
 """
 
-from cortex.base import times
-from cortex.memory.model import Fact
-
 _EARLIEST = "1971-01-01T00:00:00.000000Z"
 
 # An SQL expression on a revision aliased `r`.
@@ -14,9 +11,3 @@ FIRST_RECORDED = (
     f"min(r.recorded_at, ifnull(max('{_EARLIEST}',"
     " strftime('%Y-%m-%dT%H:%M:%fZ', r.meta ->> '$.imported.recorded_at')), r.recorded_at))"
 )
-
-
-def get_first_recorded(fact: Fact) -> str:
-    origin = (fact.meta or {}).get("imported")
-    stated = str(origin.get("recorded_at")) if isinstance(origin, dict) else ""
-    return min(fact.recorded_at, max(_EARLIEST, stated)) if times.is_stored(stated) else fact.recorded_at

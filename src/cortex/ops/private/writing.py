@@ -23,10 +23,6 @@ if TYPE_CHECKING:
 STORED_NOTE = "Private: it stays on this machine."
 
 
-# Kept here for programs that import it.
-resolve_private = BothFiles.resolve_private
-
-
 async def store(both: BothFiles, request: StoreFact) -> Any:
     """Store a fact, privately if it is marked private, belongs to `user`, is personal, or replaces a private fact."""
     ctx, project = both.ctx, request.project or both.ctx.caller.project
