@@ -23,7 +23,7 @@ from cortex.bench.clock import Lap
 from cortex.bench.code import fixture as code_fixture
 from cortex.bench.code.fixture import CORTEX, SampledFunction
 from cortex.bench.figures import Figure
-from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
+from cortex.bench.mcp_client import run_server, send_request
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
@@ -297,28 +297,15 @@ def _time_command(user: _User, words: Sequence[str], data: bytes) -> tuple[float
 
 async def _measure_mcp_server_mb(user: _User) -> float:
     """Return the memory use of an MCP server after one hybrid search."""
-    server = await asyncio.create_subprocess_exec(
-        *CORTEX, "mcp", "start", cwd=user.root, env=user.environ, limit=LINE_BYTES_MAX,
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-    )  # fmt: skip
-    try:
-        async with asyncio.timeout(_START_SECONDS_MAX):
-            await send_request(server, "initialize", HANDSHAKE)
-            send_message(server, {"method": "notifications/initialized"})
-            await send_request(server, "tools/list", {})
-            search = {"name": "cortex_search", "arguments": {"query": "when do we deploy the server"}}
-            mode = (await send_request(server, "tools/call", search))["structuredContent"]["mode"]
+    async with run_server([*CORTEX, "mcp", "start"], user.environ, seconds=_START_SECONDS_MAX, cwd=user.root) as server:
+        await send_request(server, "tools/list", {})
+        search = {"name": "cortex_search", "arguments": {"query": "when do we deploy the server"}}
+        mode = (await send_request(server, "tools/call", search))["structuredContent"]["mode"]
         if mode != "hybrid":
             raise Unavailable(f"the MCP server's search ran as {mode}")
         if user.has_resident and _has_loaded_model(server.pid):
             raise Unavailable("the MCP server loaded the model instead of using the resident process")
         return _read_memory_mb(server.pid)
-    except TimeoutError:
-        raise Unavailable(f"the MCP server did not respond within {_START_SECONDS_MAX} s") from None
-    finally:
-        if server.returncode is None:
-            server.kill()
-        await server.wait()
 
 
 def _has_loaded_model(pid: int) -> bool:

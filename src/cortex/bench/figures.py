@@ -1,7 +1,7 @@
 """Benchmark results. A figure is one named measurement, with its range and an optional target."""
 
 import statistics
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
@@ -103,6 +103,10 @@ def below(value: float) -> Target:
     return Target(bound="below", value=value)
 
 
+def choose_target(limit_by_size: Mapping[int, float], size: int) -> Target | None:
+    return below(limit_by_size[size]) if size in limit_by_size else None
+
+
 def at_least(value: float) -> Target:
     return Target(bound="at least", value=value)
 
@@ -114,6 +118,14 @@ def measured(name: str, unit: str, samples: Sequence[float], target: Target | No
 
 def averaged(name: str, unit: str, samples: Sequence[float], target: Target | None = None, note: str = "") -> Figure:
     return _build_figure(name, unit, statistics.fmean(samples), samples, target, note)
+
+
+def build_memory_figure(name: str, samples_mib: Sequence[float | None], target: Target | None = None) -> Figure:
+    """Return the median memory use. A sample is None if the system does not report memory."""
+    reported = [sample for sample in samples_mib if sample is not None]
+    if not reported:
+        return not_measured(name, "MiB", "this system does not report it", target)
+    return measured(name, "MiB", reported, target)
 
 
 def _build_figure(

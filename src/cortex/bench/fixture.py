@@ -1,8 +1,8 @@
 """Functions that open Cortex on a temporary database and fill it with facts."""
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Coroutine, Iterable
+from contextlib import closing
 from itertools import islice
 from pathlib import Path
 from typing import Any, TypeVar
@@ -23,24 +23,14 @@ def facts_file(folder: Path, count: int) -> Path:
     return folder / f"facts-{count}.db"
 
 
-@contextmanager
-def open_throwaway(path: Path, **flags: object) -> Iterator[App]:
+def open_throwaway(path: Path, **flags: object) -> closing[App]:
     """Open Cortex on `path` without an embedder, ignoring user, repository and environment settings."""
-    app = open_app(chosen(path, {"embedder_kind": "none", **flags}), face="cli", cwd=path.parent)
-    try:
-        yield app
-    finally:
-        app.close()
+    return closing(open_app(chosen(path, {"embedder_kind": "none", **flags}), face="cli", cwd=path.parent))
 
 
-@contextmanager
-def meant(path: Path, embedder: Any = None) -> Iterator[App]:
+def meant(path: Path, embedder: Any = None) -> closing[App]:
     """Open Cortex on `path` with `embedder`, or by default the embedder that the environment selects."""
-    app = open_app(chosen(path, {}), face="cli", cwd=path.parent, embedder=embedder)
-    try:
-        yield app
-    finally:
-        app.close()
+    return closing(open_app(chosen(path, {}), face="cli", cwd=path.parent, embedder=embedder))
 
 
 def chosen(path: Path, flags: dict[str, object]) -> Settings:

@@ -1,7 +1,11 @@
 """A minimal MCP client that talks to a server over stdio."""
 
+import asyncio
 import json
-from asyncio.subprocess import Process
+from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
 from typing import Any
 
 from cortex.errors import Unavailable
@@ -12,6 +16,27 @@ HANDSHAKE = {
     "capabilities": {},
     "clientInfo": {"name": "cortex-benchmark", "version": "1"},
 }
+
+
+@asynccontextmanager
+async def run_server(
+    command: Sequence[str], environ: Mapping[str, str], *, seconds: float, cwd: Path | None = None
+) -> AsyncIterator[Process]:
+    """Yield an initialized server, and kill it afterwards. Raises Unavailable if the block exceeds `seconds`."""
+    server = await asyncio.create_subprocess_exec(
+        *command, cwd=cwd, env=environ, stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=LINE_BYTES_MAX
+    )
+    try:
+        async with asyncio.timeout(seconds):
+            await send_request(server, "initialize", HANDSHAKE)
+            send_message(server, {"method": "notifications/initialized"})
+            yield server
+    except TimeoutError:
+        raise Unavailable(f"the MCP server did not respond within {seconds} s") from None
+    finally:
+        if server.returncode is None:
+            server.kill()
+        await server.wait()
 
 
 def send_message(process: Process, message: dict[str, Any]) -> None:

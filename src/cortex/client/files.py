@@ -16,11 +16,11 @@ from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.base.system.invocation import current_folder
 from cortex.errors import Invalid, Unavailable
-from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
 from cortex.ops import file_fields
 from cortex.ops.operation import Operation
 from cortex.server.multipart import ANSWER, REQUEST, STREAM, BodyPart, MultipartReader, MultipartWriter, Sink
+from cortex.settings import document_naming
 
 CLIENT_FILES_BYTES_MAX = 1 << 40
 
@@ -43,11 +43,11 @@ class RequestFiles:
 
     async def body(self, multipart: MultipartWriter, progress: Progress) -> AsyncIterator[bytes]:
         """Yield the request and its files. A missing file is sent without a file name, and with its name as content."""
-        naming = await asyncio.to_thread(document_names.naming_context, current_folder(), self._project, shared=True)
+        naming = await asyncio.to_thread(document_naming.naming_context, current_folder(), self._project, shared=True)
         yield multipart.head(REQUEST, kind="application/json") + msgspec.json.encode(self._fields)
         for field, path, upload_name in self.files:
             size = await asyncio.to_thread(_read_size, path)
-            name = upload_name or await asyncio.to_thread(document_names.document_name, path, naming)
+            name = upload_name or await asyncio.to_thread(document_naming.document_name, path, naming)
             if size is None:
                 yield multipart.head(field, "") + name.encode(errors="replace")
                 continue

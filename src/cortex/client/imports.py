@@ -11,12 +11,12 @@ from cortex.base.progress import Progress, silent
 from cortex.base.system import files
 from cortex.base.system.invocation import current_folder
 from cortex.errors import Invalid
-from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
 from cortex.ops.transfer import private_marks
 from cortex.ops.transfer.documents import EndDocuments, list_all_names
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport
 from cortex.ops.transfer.import_sources import import_sources
+from cortex.settings import document_naming
 
 CLIENT_IMPORT_FILES = 200
 CLIENT_IMPORT_BYTES = 64 << 20
@@ -27,7 +27,7 @@ Ask = Callable[..., Awaitable[Any]]
 async def import_into_node(ask: Ask, request: ImportFiles, project: str, progress: Progress) -> ImportReport:
     """Run an import with `ask`, which sends one request. `project` is the client's current project."""
     naming = await asyncio.to_thread(
-        document_names.naming_context, current_folder(), request.project or project, shared=True
+        document_naming.naming_context, current_folder(), request.project or project, shared=True
     )
     node = _NodeTarget(ask, request, progress)
     report = await import_sources(request, node, naming, {})

@@ -14,10 +14,10 @@ from cortex.base import limits
 from cortex.base.system import client_folders
 from cortex.errors import CortexError
 from cortex.importers import document_names, files
-from cortex.importers.document_names import NamingContext
 from cortex.importers.notes import decisions, markdown
 from cortex.importers.sources.folders import AGENT_FOLDERS, PROGRAM_FOLDERS, SkippedFile, boilerplate_reason
 from cortex.settings import project_detection
+from cortex.settings.document_naming import NamingContext
 
 DISCOVER_FOLDERS_MAX = 20_000
 

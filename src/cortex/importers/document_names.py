@@ -5,9 +5,7 @@ Names are built in `settings/document_naming.py`, which hooks can import without
 
 from pathlib import Path
 
-from cortex.settings.document_naming import NamingContext, document_name, naming_context, project_prefix
-
-__all__ = ["NamingContext", "document", "document_name", "naming_context", "place"]
+from cortex.settings.document_naming import NamingContext, project_prefix
 
 
 def place(name: str, here: NamingContext) -> Path | None:

@@ -86,11 +86,7 @@ def latencies(
 
 def memory_figure(size: int) -> Figure:
     """Report this process's resident memory after it has searched `size` facts."""
-    name, unit = f"memory of the process that searched {size:,} facts", "MiB"
-    resident = clock.resident_mib()
-    if resident is None:
-        return figures.not_measured(name, unit, "this system does not report it")
-    return figures.measured(name, unit, [resident])
+    return figures.build_memory_figure(f"memory of the process that searched {size:,} facts", [clock.resident_mib()])
 
 
 def _measure_database(app: App, loop: asyncio.Runner, task: Task) -> list[Figure]:

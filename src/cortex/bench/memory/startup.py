@@ -5,7 +5,6 @@ import json
 import os
 import subprocess
 import time
-from asyncio.subprocess import DEVNULL, PIPE
 from typing import Any
 
 from cortex.app import App
@@ -13,7 +12,7 @@ from cortex.base.system.python_command import build_python_command
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
-from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
+from cortex.bench.mcp_client import run_server, send_request
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.integrations.hooks import error_log
@@ -136,7 +135,7 @@ def measure_mcp_server(task: Task) -> list[Figure]:
     spawns = 1 if task.quick else 5
     sessions = [asyncio.run(_run_mcp_session(task, embedding=False)) for _ in range(spawns)]
     name = f"MCP server on {task.size:,} facts, after {len(_CALLS)} calls: memory"
-    weight = _make_memory_figure(name, [weight for _, _, weight in sessions], figures.below(90))
+    weight = figures.build_memory_figure(name, [weight for _, _, weight in sessions], figures.below(90))
     return [
         figures.measured("MCP server: initialize answered after", "ms", [s[0] for s in sessions], figures.below(300)),
         figures.measured("MCP server: tools/list answered after", "ms", [s[1] for s in sessions], figures.below(1_000)),
@@ -148,37 +147,19 @@ def memory_figure(task: Task, name: str, target: Target | None, *, embedding: bo
     """Measure the MCP server's memory after some calls, with or without the configured embedder."""
     spawns = 1 if task.quick else 3
     weights = [asyncio.run(_run_mcp_session(task, embedding=embedding))[2] for _ in range(spawns)]
-    return _make_memory_figure(name, weights, target)
-
-
-def _make_memory_figure(name: str, samples: list[float | None], target: Target | None) -> Figure:
-    weights = [weight for weight in samples if weight is not None]
-    if not weights:
-        return figures.not_measured(name, "MiB", "this system does not report it", target)
-    return figures.measured(name, "MiB", weights, target)
+    return figures.build_memory_figure(name, weights, target)
 
 
 async def _run_mcp_session(task: Task, *, embedding: bool) -> tuple[float, float, float | None]:
     """Start one server. Return the ms until it initializes, the ms until it lists its tools, and its final MiB."""
+    path = fixture.facts_file(task.path, task.size)
+    command = build_python_command("-m", "cortex", "mcp", "start", "--project", "project-0", "--db", str(path))
+    environ = os.environ | ({} if embedding else {"CORTEX_EMBEDDER_KIND": "none"})
     started = time.perf_counter()
-    process = await asyncio.create_subprocess_exec(
-        *build_python_command("-m", "cortex"), "mcp", "start", "--project", "project-0", "--db",
-        str(fixture.facts_file(task.path, task.size)), stdin=PIPE, stdout=PIPE, stderr=DEVNULL, limit=LINE_BYTES_MAX,
-        env=dict(os.environ) | ({} if embedding else {"CORTEX_EMBEDDER_KIND": "none"}),
-    )  # fmt: skip
-    try:
-        async with asyncio.timeout(_ANSWER_SECONDS):
-            await send_request(process, "initialize", HANDSHAKE)
-            first_ms = (time.perf_counter() - started) * 1e3
-            send_message(process, {"method": "notifications/initialized"})
-            await send_request(process, "tools/list", {})
-            listed_ms = (time.perf_counter() - started) * 1e3
-            for tool, arguments in _CALLS:
-                await send_request(process, "tools/call", {"name": tool, "arguments": arguments})
-            return first_ms, listed_ms, clock.resident_mib(process.pid)
-    except TimeoutError:
-        raise Unavailable(f"the MCP server did not respond within {_ANSWER_SECONDS} s") from None
-    finally:
-        if process.returncode is None:
-            process.kill()
-        await process.wait()
+    async with run_server(command, environ, seconds=_ANSWER_SECONDS) as server:
+        first_ms = (time.perf_counter() - started) * 1e3
+        await send_request(server, "tools/list", {})
+        listed_ms = (time.perf_counter() - started) * 1e3
+        for tool, arguments in _CALLS:
+            await send_request(server, "tools/call", {"name": tool, "arguments": arguments})
+        return first_ms, listed_ms, clock.resident_mib(server.pid)

@@ -3,7 +3,7 @@
 from cortex.app import App
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
-from cortex.bench.figures import Figure, Target
+from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.ops.ledger.ledger import VerifyLedger
 
@@ -28,8 +28,10 @@ async def _measure_integrity(app: App, task: Task) -> list[Figure]:
         await fixture.store(app, corpus.facts(_MORE, label=f"more {number}"))
         incremental_ms.append(await _time_verification(app, incremental=True))
     return [
-        figures.measured(f"{name}: CPU", "ms", full_ms, _get_target(_EXPECTED_CPU_MS, task.size)),
-        _make_peak_figure(f"{name}: peak memory", peak, _get_target(_EXPECTED_PEAK_MIB, task.size)),
+        figures.measured(f"{name}: CPU", "ms", full_ms, figures.choose_target(_EXPECTED_CPU_MS, task.size)),
+        figures.build_memory_figure(
+            f"{name}: peak memory", [peak], figures.choose_target(_EXPECTED_PEAK_MIB, task.size)
+        ),
         figures.measured(f"{name}, {_MORE:,} entries later, incremental: CPU", "ms", incremental_ms),
     ]
 
@@ -39,14 +41,3 @@ async def _time_verification(app: App, *, incremental: bool) -> float:
         report = await app.call(VerifyLedger(text=False, incremental=incremental))
     assert report.ok, f"the benchmark's ledger must verify, but found {report.findings[:1]}"
     return lap.cpu_ms
-
-
-def _make_peak_figure(name: str, peak: float | None, target: Target | None) -> Figure:
-    if peak is None:
-        return figures.not_measured(name, "MiB", "this system does not report it", target)
-    return figures.measured(name, "MiB", [peak], target)
-
-
-def _get_target(expected: dict[int, float], size: int) -> Target | None:
-    value = expected.get(size)
-    return None if value is None else figures.below(value)

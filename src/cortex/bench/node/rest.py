@@ -90,10 +90,7 @@ def measure_edge_mode(task: Task, *, embedding: bool = False) -> list[Figure]:
 
 
 def measure_server_memory(served: ServedNode, name: str, expected: Target | None = None) -> Figure:
-    resident = served.resident_mib()
-    if resident is None:
-        return figures.not_measured(name, "MiB", "this system does not report it", expected)
-    return figures.measured(name, "MiB", [resident], expected)
+    return figures.build_memory_figure(name, [served.resident_mib()], expected)
 
 
 def measure_store_rates(served: ServedNode, expected: Mapping[str, Target], where: str, *, quick: bool) -> list[Figure]:

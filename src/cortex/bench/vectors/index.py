@@ -277,10 +277,7 @@ def searched(
 
 
 def _measure_memory(size: int) -> Figure:
-    name, resident = f"vectors of {size:,} facts: memory of the process", clock.resident_mib()
-    if resident is None:
-        return figures.not_measured(name, "MiB", "this system does not report it")
-    return figures.measured(name, "MiB", [resident])
+    return figures.build_memory_figure(f"vectors of {size:,} facts: memory of the process", [clock.resident_mib()])
 
 
 def _locate_database(task: Task) -> Path:

@@ -9,7 +9,7 @@ from pathlib import Path
 from cortex.base.progress import silent
 from cortex.bench import clock, figures
 from cortex.bench.clock import Lap
-from cortex.bench.figures import Figure, Target
+from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.bench.votes import fixture
 from cortex.db import index_check
@@ -62,13 +62,17 @@ def verification(task: Task) -> list[Figure]:
     name = f"{size:,} votes"
     later = f"{name}, {_MORE:,} later, incremental: CPU"
     return [
-        figures.measured(f"integrity of {name}: CPU", "ms", full.integrity, _get_target(_EXPECTED_CPU_MS, size)),
-        _make_peak_figure(f"integrity of {name}: peak memory", peak, _get_target(_EXPECTED_PEAK_MIB, size)),
+        figures.measured(
+            f"integrity of {name}: CPU", "ms", full.integrity, figures.choose_target(_EXPECTED_CPU_MS, size)
+        ),
+        figures.build_memory_figure(
+            f"integrity of {name}: peak memory", [peak], figures.choose_target(_EXPECTED_PEAK_MIB, size)
+        ),
         figures.measured(
             f"integrity and all signatures of {name}: CPU",
             "ms",
             full.signed,
-            _get_target(_EXPECTED_SIGNED_CPU_MS, size),
+            figures.choose_target(_EXPECTED_SIGNED_CPU_MS, size),
         ),
         figures.measured(f"rules of {name}, replayed: CPU", "ms", full.rules),
         figures.measured(f"structure of {name}: CPU", "ms", pages),
@@ -184,14 +188,3 @@ def _time_rules_pass(tx: Tx, copy: Path, *, keep: bool) -> float:
 
 def _load_node_key(path: Path) -> NodeKey:
     return NodeKey(path.with_name(f"{path.name}.key"))
-
-
-def _get_target(expected: dict[int, float], size: int) -> Target | None:
-    value = expected.get(size)
-    return None if value is None else figures.below(value)
-
-
-def _make_peak_figure(name: str, peak: float | None, target: Target | None) -> Figure:
-    if peak is None:
-        return figures.not_measured(name, "MiB", "this system does not report it", target)
-    return figures.measured(name, "MiB", [peak], target)

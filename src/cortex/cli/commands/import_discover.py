@@ -19,13 +19,13 @@ from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.cli.terminal import one_line
 from cortex.errors import Forbidden
-from cortex.importers import discovery, document_names
+from cortex.importers import discovery
 from cortex.importers.discovery import Discovered
-from cortex.importers.document_names import NamingContext
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ops.transfer.documents import EndDocuments, ImportedDocument, ListDocuments
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, report_unread
-from cortex.settings import Settings, project_detection
+from cortex.settings import Settings, document_naming, project_detection
+from cortex.settings.document_naming import NamingContext
 
 
 class DiscoveredImport(Struct, frozen=True, kw_only=True):
@@ -61,7 +61,7 @@ def discover(options: Globals, *, yes: bool | None, watch: bool, allow_secret: b
     `yes` skips the confirmation. If it is None, only print the preview.
     """
     settings = load(options).settings
-    naming = document_names.naming_context(current_folder(), follow_project(settings), shared=settings.url is not None)
+    naming = document_naming.naming_context(current_folder(), follow_project(settings), shared=settings.url is not None)
     discovered, skipped = discovery.discover(naming)
     stamps = watch_files.file_stamps(each.path for each in discovered)
     result = _import_discovered(settings, discovered, skipped, naming, dry_run=True, allow_secret=allow_secret)

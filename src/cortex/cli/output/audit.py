@@ -11,6 +11,7 @@ from cortex.base.system.invocation import current_folder
 from cortex.cli.terminal import Screen, one_line
 from cortex.importers import document_names
 from cortex.ops.facts.audit import AuditedProject, AuditReport, AuditSuggestion, edit_command
+from cortex.settings import document_naming
 
 
 def report(result: AuditReport, screen: Screen) -> Iterator[str]:
@@ -62,7 +63,7 @@ def _make_paths_relative(command: str, project: str) -> str:
     program, name, *_ = shlex.split(command)
     if program != "$EDITOR":
         return command
-    naming = document_names.naming_context(current_folder(), project, shared=False)
+    naming = document_naming.naming_context(current_folder(), project, shared=False)
     path = document_names.place(name, naming)
     if path is None or naming.root not in path.parents:
         return command

@@ -8,6 +8,7 @@ from msgspec import Struct
 from cortex.cluster.membership.certificates import CertificateAuthority
 from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import BY_KIND, CortexError, Invalid, Unavailable
+from cortex.ops.client.http import Problem
 from cortex.ops.node_state.cluster import MemberRole
 
 PATH_PREFIX = "/v1/cluster/"
@@ -46,13 +47,6 @@ class JoinAnswer(Struct, frozen=True, kw_only=True):
     shared_keys: bytes
 
 
-class _Problem(Struct):
-    kind: str
-    detail: str
-    hint: str = ""
-    retry_after_ms: int | None = None
-
-
 def decode_message(body: bytes, kind: type[T]) -> T:
     """Decode a message. Raises Invalid if it is malformed."""
     try:
@@ -64,5 +58,5 @@ def decode_message(body: bytes, kind: type[T]) -> T:
 
 
 def decode_error(body: bytes) -> CortexError:
-    problem = decode_message(body, _Problem)
+    problem = decode_message(body, Problem)
     return BY_KIND.get(problem.kind, Unavailable)(problem.detail, problem.hint, problem.retry_after_ms)

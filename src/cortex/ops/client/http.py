@@ -81,7 +81,7 @@ def _encode_value(value: object) -> str:
 def error_of(body: bytes, place: str) -> CortexError:
     """Decode a server's error response. If it is not a Cortex error, return Unavailable, naming `place`."""
     try:
-        problem = msgspec.json.decode(body, type=_Problem)
+        problem = msgspec.json.decode(body, type=Problem)
         return BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
     except (msgspec.DecodeError, UnicodeDecodeError, KeyError):
         return Unavailable(
@@ -90,7 +90,7 @@ def error_of(body: bytes, place: str) -> CortexError:
         )
 
 
-class _Problem(Struct):
+class Problem(Struct):
     kind: str
     detail: str
     hint: str = ""

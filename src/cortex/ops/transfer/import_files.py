@@ -10,7 +10,6 @@ from msgspec import structs
 from cortex.base.system.invocation import current_folder
 from cortex.db.connect import Tx, value
 from cortex.errors import CortexError
-from cortex.importers import document_names
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory import projects
 from cortex.ops import fields
@@ -20,6 +19,7 @@ from cortex.ops.transfer import document_updates, documents
 from cortex.ops.transfer.import_private import FileRouter
 from cortex.ops.transfer.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ops.transfer.import_sources import import_sources
+from cortex.settings import document_naming
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
 
@@ -49,7 +49,7 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     stopped.
     """
     project = fields.project_name(ctx, request.project)
-    naming = await asyncio.to_thread(document_names.naming_context, current_folder(), project, shared=False)
+    naming = await asyncio.to_thread(document_naming.naming_context, current_folder(), project, shared=False)
     report = await import_sources(request, _LocalTarget(ctx, project, request), naming, ctx.called)
     return report if request.dry_run else structs.replace(report, pending=await embed_imported(ctx))
 
