@@ -20,7 +20,7 @@ class ProjectAccess:
         return hash(self.patterns)
 
     def __repr__(self) -> str:
-        return f"Reach({self.patterns!r})"
+        return f"ProjectAccess({self.patterns!r})"
 
     @property
     def limited(self) -> bool:

@@ -1,6 +1,6 @@
 """Briefings: the facts that an agent should know before it starts, quoted as data, within a token budget."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 import msgspec
 from msgspec import Struct, structs
@@ -143,12 +143,7 @@ def build_briefing(
     text = ("".join([heading, *(line.text for line in lines)]) if lines else empty) + ending
     return Briefing(
         text=text,
-        facts=[
-            _describe_line(
-                line, later.get(line.fact.id, ()), links.repeats.get(line.fact.id, 0), vouched=line.fact.id not in apart
-            )
-            for line in lines
-        ],
+        facts=[_describe_line(line, later, links.repeats, apart) for line in lines],
         tokens=token_count.count(text),
         max_tokens=max_tokens,
         omitted=count_omitted(lines),
@@ -204,7 +199,9 @@ def _describe_rest(folded: int, omitted: int) -> list[str]:
     return [" ".join(parts)] if parts else []
 
 
-def _describe_line(line: BriefingLine, later: Sequence[Fact], repeats: int, *, vouched: bool) -> Recalled:
+def _describe_line(
+    line: BriefingLine, later: dict[str, list[Fact]], repeats: Mapping[str, int], apart: Collection[str]
+) -> Recalled:
     fact = line.fact
     return Recalled(
         id=fact.id,
@@ -219,11 +216,11 @@ def _describe_line(line: BriefingLine, later: Sequence[Fact], repeats: int, *, v
         abridged=line.abridged,
         verdict=fact.verdict,
         contradicts=line.contradicts,
-        vouched=vouched,
+        vouched=fact.id not in apart,
         objection=fact.objection,
         anchors=fact.anchors,
-        later=[each.id for each in later],
-        repeats=repeats,
+        later=[each.id for each in later.get(fact.id, ())],
+        repeats=repeats.get(fact.id, 0),
         pinned=fact.pinned,
         tags=fact.tags,
         source=fact.source,
