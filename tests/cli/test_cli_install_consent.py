@@ -12,7 +12,7 @@ from tests.cli.test_cli_install import tree
 
 from cortex.cli import terminal
 from cortex.integrations import config_paths, find_installed
-from cortex.integrations.access_check import AccessReport
+from cortex.integrations.find_installed import AccessReport
 from cortex.mcp.reading_tools import READING_TOOLS
 
 EVERYDAY = [f"cortex_{name}" for name in ("recall", "search", "show", "store", "revise", "vote")]

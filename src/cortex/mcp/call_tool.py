@@ -13,16 +13,19 @@ from msgspec import Struct, structs
 from cortex.base import limits, times, token_count
 from cortex.errors import CortexError, Internal
 from cortex.mcp import arguments, lists, roots, tools
+from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.jsonrpc import error_text
-from cortex.mcp.output import json_schema, project_notice, redact, text, token_budget
+from cortex.mcp.output import json_schema, redact, text, token_budget
 from cortex.mcp.output.result_cache import ResultCache
 from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, StoredFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.catalog import BY_REQUEST
 from cortex.ops.facts.write import StoredFacts
 from cortex.ops.operation import Operation, Request
+from cortex.ops.search.search import SearchResult
+from cortex.settings.project_detection import USER
 
 MCP_NOTE_TOKENS = 80
 # Reserved for a client's additions to a result: Gemini CLI adds two tags, and Codex adds the call's duration.
@@ -36,6 +39,8 @@ _PAGE_ATTEMPTS_MAX = 4
 logger = logging.getLogger("cortex.mcp.calls")
 
 _recent = ResultCache()
+
+_PROJECT_ADVICE = "If its name was a guess, leave `project` out to use the current one."
 
 
 class _ResultFormat(Struct, frozen=True):
@@ -84,7 +89,7 @@ async def _answer(
     response = await _run(session, calling, _cap_briefing_budget(request, session, form))
     notice = session.resolver.tracker.take_notice()
     if notice is None and not form.structured:
-        notice = project_notice.describe_named_project(request, response)
+        notice = describe_named_project(request, response)
     if notice is not None:
         form = structs.replace(form, reserved=form.reserved + token_count.count(f"\n{notice}"))
         if isinstance(response, Briefing):
@@ -220,3 +225,20 @@ def _append_note(rendered: str, note: str, tokens_max: int) -> str:
     while lines and not token_budget.within("\n".join([*lines, note]), tokens_max):
         lines.pop()
     return "\n".join([*lines, note])
+
+
+def describe_named_project(request: Struct, response: Struct) -> str | None:
+    """Return the notice if the request's project is new or returned no facts, and the budget has room for it."""
+    budget = getattr(request, "max_tokens", None) or MCP_ASKED_TOKENS_MIN
+    if getattr(request, "project", None) in (None, USER) or budget < MCP_ASKED_TOKENS_MIN:
+        return None
+    match response:
+        case StoredFact(new_project=True):
+            return f"That project is new. {_PROJECT_ADVICE}"
+        case SearchResult():
+            projects = {hit.fact.project for hit in response.hits}
+        case Briefing():
+            projects = {fact.project for fact in response.facts}
+        case _:
+            return None
+    return f"Nothing came from the project you named. {_PROJECT_ADVICE}" if projects <= {USER} else None

@@ -15,16 +15,17 @@ from datetime import timedelta
 from typing import Any, ClassVar, TypeVar, cast
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
-from cortex.base import times
+from cortex.base import ids, times
 from cortex.base.request_base import encode_as_typed
 from cortex.db.connect import Tx, value
 from cortex.errors import Conflict, CortexError, Invalid, KeyReused
 from cortex.ledger.chain import LogAppender
+from cortex.memory import lookup
+from cortex.memory.model import RevisionContent, StoredFact
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactsStored
-from cortex.ops.facts.keyed_store import KeyedFactsStored
 from cortex.ops.invoke import invoke, permit
 from cortex.ops.journal import Command, Journal, Proposal
 from cortex.ops.operation import Operation, Order, Request
@@ -42,6 +43,44 @@ R = TypeVar("R")
 # Stored instead of a response that must not be saved or may quote a forgotten fact. NULL means that the response is
 # still pending.
 _NOT_SAVED = b""
+
+
+class KeyedFactsStored(Command[list[StoredFact]], frozen=True, kw_only=True):
+    """A store in a cluster. Fact ids derive from `key`, so two nodes that apply it create the same facts.
+
+    Uses of `key` before `expired_at` are ignored.
+    """
+
+    order: ClassVar[Order] = "gossip"
+
+    store: FactsStored
+    key: str
+    expired_at: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
+        resolved = [self._assign_id(tx, number, new) for number, new in enumerate(self.store.facts)]
+        fresh = tuple(one for one in resolved if isinstance(one, RevisionContent))
+        stored = iter(structs.replace(self.store, facts=fresh).apply(tx, log))
+        return [one if isinstance(one, StoredFact) else next(stored) for one in resolved]
+
+    def _assign_id(self, tx: Tx, number: int, new: RevisionContent) -> RevisionContent | StoredFact:
+        """Return the fact to store with its derived id, or the response if that fact already exists."""
+        fact_id = ids.uuid8(f"{self.key} {number}")
+        while (row := tx.execute("SELECT erased_at FROM fact WHERE id = ?", (fact_id,)).fetchone()) is not None:
+            since: Any = value(tx, "SELECT min(ts) FROM transactions WHERE subject = ?", (fact_id,))
+            if since is not None and since <= self.expired_at:
+                fact_id = ids.uuid8(f"{self.key} {fact_id}")
+                continue
+            if row[0] is not None:
+                raise Conflict(
+                    "this request was already processed, and its fact has since been forgotten",
+                    "use a new Idempotency-Key",
+                )
+            same = [fact for fact in lookup.history(tx, fact_id) if fact.content == new.content]
+            if not same:
+                raise KeyReused("this Idempotency-Key was used for another request", "use a new one for each request")
+            return StoredFact(**structs.asdict(same[-1]), duplicate=True)
+        return structs.replace(new, id=fact_id)
 
 
 @dataclass(frozen=True)

@@ -7,10 +7,11 @@ The detect-secrets library (1.5.0, Apache-2.0) is not used. It takes millisecond
 page that repeats one word, and it depends on an HTTP client.
 """
 
+import binascii
 import re
 from collections.abc import Iterator
 
-from cortex.base.sensitive import connection_strings, encoded_identifiers, password_sentences, secret_values
+from cortex.base.sensitive import connection_strings, password_sentences, secret_values
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.match import Match, without_overlaps
 from cortex.base.sensitive.password_words import TOPIC_WORDS
@@ -104,6 +105,16 @@ _ARN_CHARS_MAX = 100
 # A `page_token` names a position in a list.
 _PAGING = compile_lazily(r"(?:page|pagination|continuation|next)[ _-]?\Z")
 
+_URL_SAFE = str.maketrans("-_", "+/")
+_ENCODED_CHARS_MIN = 16
+# A word before the encoded part, as in `users/…` and `order_…`.
+_ID_PREFIX = compile_lazily(r"[A-Za-z]{0,16}[0-9]?[/_-]")
+_ID_SUFFIX = compile_lazily(r"/[a-z]{3,16}\Z")
+# GitHub's node ids: a type, then a MessagePack array that begins with 0 and a number.
+_NODE_ID = compile_lazily(r"[A-Z]{1,8}_(?:k[gw]|l[AQ])D[NOP]")
+# A readable label before binary data, as in `cursor:v2:…`.
+_LABELLED_DATA = compile_lazily(r"[a-z]{4,}:v[0-9]:")
+
 
 def find(text: str) -> tuple[Match, ...]:
     """Return the credentials in a text, in order and without overlaps."""
@@ -152,7 +163,7 @@ def _is_random(run: str) -> bool:
     return (
         secret_values.count_turns(run) >= _TURNS_MIN * len(run)
         and any(map(str.isdigit, run))
-        and not encoded_identifiers.is_identifier(run)
+        and not _is_encoded_identifier(run)
     )
 
 
@@ -210,7 +221,7 @@ def _find_named_values(text: str, lowered: str) -> Iterator[Match]:
 
 def _is_page_token(name: re.Match[str], value: str) -> bool:
     paging = _PAGING().search(name.string, max(0, name.start() - _LABEL_CHARS_MAX), name.start())
-    return paging is not None and name[0] == "token" and encoded_identifiers.is_identifier(value)
+    return paging is not None and name[0] == "token" and _is_encoded_identifier(value)
 
 
 def _extract_value(assignment: re.Match[str]) -> str:
@@ -225,3 +236,28 @@ def _is_reference(assignment: re.Match[str], value: str) -> bool:
         if is_topic or secret_values.is_technical_name(value):
             return True
     return assignment["quote"] is None and secret_values.is_code(value)
+
+
+def _is_encoded_identifier(run: str) -> bool:
+    """Check whether a run of base64 or base64url decodes to readable text or is a known kind of id."""
+    run = _ID_SUFFIX().sub("", run.rstrip("="))
+    while len(run) >= _ENCODED_CHARS_MIN:
+        if _NODE_ID().match(run) or _decodes_to_text(run):
+            return True
+        prefix = _ID_PREFIX().match(run)
+        if prefix is None:
+            break
+        run = run[prefix.end() :]
+    return False
+
+
+def _decodes_to_text(run: str) -> bool:
+    decodable = run[:-1] if len(run) % 4 == 1 else run
+    try:
+        data = binascii.a2b_base64(decodable.translate(_URL_SAFE) + "==")
+        if _LABELLED_DATA().match(data.decode("latin-1")):
+            return True
+        # `echo` adds a line break, and UTF-16 adds a zero byte to each letter.
+        return data.translate(None, b"\0\t\r\n").decode().isprintable()
+    except ValueError:
+        return False

@@ -2,9 +2,10 @@
 
 import asyncio
 import logging
+import math
 import time
 from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -17,7 +18,7 @@ from cortex.cluster.consensus.journal import ClusterJournal
 from cortex.cluster.etcd import external, members, program
 from cortex.cluster.etcd.client import EtcdClient, EtcdError
 from cortex.cluster.etcd.process import EtcdProcess, open_socket_path
-from cortex.cluster.membership import addresses, certificates, joining, readiness, status, tables
+from cortex.cluster.membership import addresses, certificates, joining, status, tables
 from cortex.cluster.membership.messages import Heartbeat
 from cortex.cluster.membership.peers import PeerDirectory
 from cortex.cluster.membership.roster import RosterEntry, format_address
@@ -38,6 +39,10 @@ REFRESH_SECONDS = 0.5
 EXPIRY_WARNING_SECONDS = 60 * 86_400
 
 logger = logging.getLogger("cortex.cluster")
+
+READINESS_POLL_SECONDS = 0.2
+# Stop waiting once the fact lag stops shrinking: with constant writes or a forked ledger, it never reaches zero.
+STALLED_SECONDS = 30
 
 
 class ClusterMember:
@@ -161,7 +166,7 @@ class ClusterMember:
         self.peers.record_heartbeat(member, heartbeat)
 
     async def _catch_up(self) -> None:
-        await readiness.wait_until_caught_up(self._journal, self.get_status)
+        await wait_until_caught_up(self._journal, self.get_status)
         self._caught_up = True
 
     async def _exchange_heartbeats(self, member: RosterEntry, heartbeat: Heartbeat) -> None:
@@ -257,3 +262,20 @@ class ClusterMember:
         if member is None:
             raise Unavailable(f"{node} is not a member")
         await self.peers.client.download(member, "snapshot", target)
+
+
+async def wait_until_caught_up(journal: ClusterJournal, get_status: Callable[[], ClusterStatus]) -> None:
+    """Wait until the member is part of a majority and has the other members' API keys, votes and facts."""
+    smallest_lag, improved = math.inf, time.monotonic()
+    while True:
+        await asyncio.sleep(READINESS_POLL_SECONDS)
+        status = get_status()
+        lags = {member.node: member.fact_lag or 0 for member in status.members if member.reachable}
+        if status.state not in {"ok", "degraded"} or 2 * len(lags) <= len(status.members):
+            continue
+        lag = lags[status.node or ""]
+        if lag < smallest_lag:
+            smallest_lag, improved = lag, time.monotonic()
+        if lag == 0 or time.monotonic() - improved > STALLED_SECONDS:
+            with suppress(Unavailable):  # The cluster status reports the reason.
+                return await journal.catch_up()

@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 import random
+import re
 import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -12,15 +13,14 @@ from typing import Any, TypeVar
 
 from msgspec import Struct, structs
 
-from cortex.base import metrics
+from cortex.base import ids, metrics
 from cortex.base.progress import Progress, silent
 from cortex.base.system.circuit_breaker import compute_backoff
-from cortex.cluster.sync import missing_facts
 from cortex.cluster.sync.loop_thread import LoopThread
 from cortex.cluster.sync.peer import Peer, PeerConnection
 from cortex.cluster.sync.round import SyncRound, send_message
-from cortex.db.connect import Tx
-from cortex.errors import CortexError, Internal, NotFound, RevisionConflict
+from cortex.db.connect import Tx, value
+from cortex.errors import CortexError, Forgotten, Internal, NotFound, RevisionConflict
 from cortex.ledger import chain
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops.context import Context
@@ -46,6 +46,8 @@ logger = logging.getLogger("cortex.sync")
 
 R = TypeVar("R", bound=Struct)
 Outcome = RoundResult | CortexError
+
+_FULL_ID = re.compile(r"[0-9a-f]{32}")
 
 
 @dataclass
@@ -106,7 +108,7 @@ class SyncLoop:
         try:
             return await self._run_once(ctx, operation, request)
         except (NotFound, RevisionConflict) as error:
-            is_missing = missing_facts.find_check(ctx, request, error)
+            is_missing = _build_missing_check(ctx, request, error)
             if is_missing is None:
                 raise
         await self._thread.run(self._pull(is_missing))
@@ -285,3 +287,24 @@ async def _close_link(link: _Link) -> None:
             metrics.LAST_SYNC.series.pop((link.state.name,), None)
     finally:
         await link.connection.close()
+
+
+def _build_missing_check(ctx: Context, request: Struct, error: CortexError) -> Callable[[Tx], bool] | None:
+    """Return a function that checks whether the request's data is still missing, or None if no peer can help."""
+    items = getattr(request, "votes", None) or [request]
+    if isinstance(error, RevisionConflict):
+        # The voter may have read a newer revision on another node.
+        return (lambda _: True) if hasattr(items[0], "vote") else None
+    names = (getattr(item, "id", None) or getattr(item, "fact", None) for item in items)
+    digits = {ids.plain(name.strip()) for name in names if isinstance(name, str)}
+    fact_ids = [ids.dashed(one) for one in digits if _FULL_ID.fullmatch(one)]
+    if not fact_ids or isinstance(error, Forgotten):
+        return None
+
+    def is_missing(tx: Tx) -> bool:
+        # An inaccessible fact counts as missing. Otherwise the response time would reveal that it exists.
+        query = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
+        projects = (value(tx, query, (fact_id,)) for fact_id in fact_ids)
+        return any(project is None or not ctx.reach.includes(str(project)) for project in projects)
+
+    return is_missing

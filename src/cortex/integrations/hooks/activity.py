@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from contextlib import suppress
+from pathlib import Path
 
 from cortex.base import ids, times, token_count
 from cortex.base.system import invocation
@@ -9,9 +10,11 @@ from cortex.integrations import clients
 from cortex.integrations.hooks.events import Event
 from cortex.memory.activity import keeping
 from cortex.memory.activity.events import EventKind, FactRef, RecordedEvent, Revised, refer_to
-from cortex.memory.activity.processes import list_ancestors
 from cortex.memory.activity.record import ActivityRecord
 from cortex.settings import Settings
+
+# A client starts a hook through a shell, and perhaps a launcher.
+_ANCESTORS_MAX = 3
 
 
 def note_use(config: Settings, event: Event, project: str) -> None:
@@ -62,3 +65,16 @@ def _name_agent(config: Settings, host: str) -> str:
 
 def _digest_session(session: str) -> str:
     return session and ids.plain(ids.uuid8(session))[:16]
+
+
+def list_ancestors() -> tuple[int, ...]:
+    """Return the process id of the command's parent and, on Linux, of its next ancestors."""
+    ancestors = [invocation.CURRENT.get().parent_pid]
+    while len(ancestors) < _ANCESTORS_MAX and ancestors[-1] > 1:
+        try:
+            # The command name is in parentheses and may contain any character. The state and parent id follow.
+            stat = Path(f"/proc/{ancestors[-1]}/stat").read_bytes()
+            ancestors.append(int(stat.rpartition(b")")[2].split()[1]))
+        except (OSError, IndexError, ValueError):
+            break
+    return tuple(pid for pid in ancestors if pid > 1)

@@ -13,13 +13,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NoReturn
 
+import msgspec
+
 from cortex import settings
 from cortex.base import limits, resident
+from cortex.base.quoting import escape_tags
 from cortex.base.system import invocation
 from cortex.errors import CortexError, Invalid
 from cortex.importers.transcripts import cues
 from cortex.integrations import clients
-from cortex.integrations.hooks import error_log, events, hub_sync, output, save_queue, sessions
+from cortex.integrations.hooks import error_log, events, hub_sync, save_queue, sessions
+from cortex.integrations.hooks.events import Event, action_for
 
 # The most input that is read from the client.
 HOOK_EVENT_BYTES_MAX = 4 << 20
@@ -37,6 +41,9 @@ CODE_SECONDS = 0.75 * limits.HOOK_SECONDS
 # command if the reply contains none. It ignores a hook that exits with any code other than 0 and 2.
 _CURSOR_NO_DECISION = 1
 _NOTE_MISS_SECONDS = 0.5
+
+# The clients that show a hook's notice to the user.
+NOTICE_HOSTS = frozenset({"claude-code", "gemini", "vscode"})
 
 
 def run(words: list[str]) -> NoReturn:
@@ -184,7 +191,7 @@ def _answer(words: list[str]) -> list[str]:
     _run_logging_errors(
         words, lambda: hub_sync.start_for_event(flags, event.folder, always=action not in {"prompt", "turn", "edit"})
     )
-    return [output.format_reply(event, "\n\n".join(texts), "".join(notices))] if texts or notices else []
+    return [format_reply(event, "\n\n".join(texts), "".join(notices))] if texts or notices else []
 
 
 def _read_event(arguments: list[str], read_input: Callable[[], bytes]) -> events.Event:
@@ -244,7 +251,7 @@ def _mention_review(event: events.Event, flags: dict[str, str], notes: list[str]
 
     if (line := review_notice.describe_queue(event, flags)) is None:
         return
-    if event.host in output.NOTICE_HOSTS:
+    if event.host in NOTICE_HOSTS:
         notices.append(line)
     else:
         notes.append(f"{line} Tell the user; do not run it yourself.")
@@ -281,3 +288,26 @@ def split_options(words: Iterable[str]) -> tuple[list[str], dict[str, str]]:
 def _standard_input() -> bytes:
     stdin = invocation.get_stream("stdin")
     return b"" if stdin is None or stdin.isatty() else stdin.buffer.read(HOOK_EVENT_BYTES_MAX)
+
+
+def format_reply(event: Event, text: str, notice: str = "") -> str:
+    """Format a reply that passes `text` to the model, at the start of a session, with a prompt or after a tool.
+
+    `notice` is for the user, in the clients that can show one.
+    """
+    text = escape_tags(text)  # escaped here to cover every field of every hook
+    if event.host == "codex" and action_for(event.name) != "edit":
+        return text  # some Codex versions reject the JSON that other clients accept
+    if event.host == "cursor":
+        proceed = {"continue": True} if action_for(event.name) == "prompt" else {}
+        return _encode_json({**proceed, "additional_context": text})
+    reply: dict[str, object] = {"hookSpecificOutput": {"hookEventName": event.name, "additionalContext": text}}
+    if notice and event.host in NOTICE_HOSTS:
+        reply["systemMessage"] = notice
+    if event.host == "vscode":
+        reply["additionalContext"] = text  # VS Code has two kinds of agents, and each reads one of these fields
+    return _encode_json(reply)
+
+
+def _encode_json(reply: dict[str, object]) -> str:
+    return msgspec.json.encode(reply).decode()

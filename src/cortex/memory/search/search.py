@@ -15,19 +15,18 @@ from typing import Annotated, Any, Literal
 from msgspec import Meta, Struct
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx, integer
+from cortex.db.connect import Tx, integer, value
 from cortex.memory import change_order, lookup, projects
 from cortex.memory.model import Fact, Later
 from cortex.memory.search import (
     dialogue_scores,
     dialogue_threads,
-    fitting_passage,
+    passages,
     period_ranking,
     relevance,
     reranking,
     snippets,
 )
-from cortex.memory.search.first_recorded import FIRST_RECORDED
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.snippets import Snippet
 from cortex.memory.search.speakers import Speakers
@@ -35,6 +34,7 @@ from cortex.memory.search.time_phrases import TimePhrase
 from cortex.memory.search.vector_filter import vector_filter
 from cortex.memory.time_view import TimeView
 from cortex.retrieval.index import boost, full_text, spellings
+from cortex.retrieval.index.full_text import Query
 from cortex.retrieval.index.fuse import (
     WEIGHTS,
     WORDS_FIRST,
@@ -53,6 +53,17 @@ from cortex.votes import tally
 
 Mode = Literal["hybrid", "text", "semantic", "deep"]
 Boost = Literal["recency", "consensus"]
+
+_EARLIEST = "1971-01-01T00:00:00.000000Z"
+# SQL for when revision `r` was first recorded. An imported fact keeps its time in the source database, so that a
+# restored database ranks like the original. Callers control `meta`, so that time can only make a fact older.
+FIRST_RECORDED = (
+    f"min(r.recorded_at, ifnull(max('{_EARLIEST}',"
+    " strftime('%Y-%m-%dT%H:%M:%fZ', r.meta ->> '$.imported.recorded_at')), r.recorded_at))"
+)
+
+# The length of a passage found by full-text matching.
+WORDS_PASSAGE_CHARS = 500
 
 
 class Explanation(Struct, frozen=True, kw_only=True):
@@ -194,7 +205,7 @@ def _run_search(tx: Tx, wanted: SearchQuery, filters: lookup.Filters, view: Time
         return _FusedResults(ranked(tx, wanted, fused), parsed, parts, lists, spare, nearness == "close")
     fused = _apply_boosts(tx, wanted, fused) if wanted.boosts else fused
     best = fused[: reranking.RERANKED]
-    texts = {one.id: fitting_passage.read_passage(tx, one.id, parsed, parts.get(one.id)) for one in best}
+    texts = {one.id: read_passage(tx, one.id, parsed, parts.get(one.id)) for one in best}
     # The reranker ignores dates and roughly doubles the spread of the scores, so apply the lifts again.
     fused = period_ranking.add_lifts(reranking.reorder(tx, fused, texts, wanted.words, wanted.rerank), lifts)
     return _FusedResults(_take_best(wanted, fused), parsed, parts, lists, spare, nearness == "close")
@@ -205,7 +216,7 @@ def find_passage(tx: Tx, wanted: SearchQuery, fact: Fact) -> str:
     anywhere = VectorFilter(sql="1", bindings={}, projects=None, believed=False)
     near = wanted.near(tx, PASSAGE, 1, anywhere, among=[row_id]) if wanted.near else []
     parsed = spellings.parse_search(tx, wanted.words, None)
-    return fitting_passage.read_passage(tx, row_id, parsed, near[0] if near else None)
+    return read_passage(tx, row_id, parsed, near[0] if near else None)
 
 
 def depth_of(wanted: SearchQuery, *, windows: bool) -> int:
@@ -358,3 +369,16 @@ def _make_hit(result: Fused, fact: Fact, snippet: Snippet, positions: Sequence[L
 
 def explain(positions: Sequence[ListPosition]) -> list[Explanation]:
     return [Explanation(list=p.list, rank=p.rank, score=round(p.score, 6)) for p in positions]
+
+
+def read_passage(tx: Tx, row_id: int, parsed: Query | None, nearest: VectorHit | None) -> str:
+    """Return the part of a revision that contains the query's words, or else the semantically nearest passage."""
+    content = str(value(tx, "SELECT content FROM revision WHERE id = ?", (row_id,)))
+    if len(content) <= WORDS_PASSAGE_CHARS:
+        return content
+    start = snippets.Matcher(tx, parsed).find_start(content) if parsed is not None else None
+    if start is not None:
+        end = start + WORDS_PASSAGE_CHARS
+    else:
+        start, end = (nearest.start, nearest.end) if nearest is not None else (0, passages.PASSAGE_CHARS)
+    return "…" * (start > 0) + content[start:end] + "…" * (end < len(content))

@@ -3,7 +3,7 @@
 Every function takes the databases that are read together: the shared one, and the private one if it exists.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -46,6 +46,14 @@ _EMPTY_TABLES = (
     " CREATE TEMP TABLE IF NOT EXISTS fact_repeat (fact_id PRIMARY KEY, group_id, since);"
     " CREATE TEMP TABLE IF NOT EXISTS fact_link (earlier, later, score, repeats);"
     " CREATE TEMP TABLE IF NOT EXISTS link_progress AS SELECT 'unread_up_to' AS name, 1 << 62 AS value"
+)
+
+_WORDINGS = (
+    "SELECT other.fact_id FROM json_each(?1) AS j CROSS JOIN fact_repeat AS own ON own.fact_id = j.value"
+    " CROSS JOIN fact_repeat AS other ON other.group_id = own.group_id"
+    " UNION SELECT later FROM json_each(?1) AS j CROSS JOIN fact_link ON earlier = j.value AND repeats"
+    " UNION SELECT earlier FROM json_each(?1) AS j CROSS JOIN fact_link ON later = j.value AND repeats"
+    f" LIMIT {WORDINGS_MAX}"
 )
 
 
@@ -341,3 +349,8 @@ class _Graph:
 
     def _query(self, sql: str, argument: str) -> list[Any]:
         return [row for tx, _, _ in self._sources for row in tx.execute(sql, (argument,))]
+
+
+def list_wording_ids(tx: Tx, fact_ids: Collection[str]) -> set[str]:
+    """Return the ids of up to WORDINGS_MAX facts that repeat one of these, including retracted ones."""
+    return {str(each) for (each,) in tx.execute(_WORDINGS, (msgspec.json.encode(list(fact_ids)).decode(),))}

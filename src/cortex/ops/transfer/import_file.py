@@ -10,10 +10,11 @@ from functools import partial
 from msgspec import structs
 
 from cortex import importers
+from cortex.base import limits
 from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.importers import batches, files
+from cortex.importers import files
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.cortex4 import votes as cortex4_votes
 from cortex.importers.items import Entry, Item, Skip
@@ -28,6 +29,10 @@ from cortex.ops.transfer import document_updates, import_cortex4_votes, import_e
 from cortex.ops.transfer.import_cortex4_votes import VotesImport
 from cortex.ops.transfer.import_request import FileImported
 from cortex.ops.transfer.import_task import ImportTask
+
+IMPORT_BATCH_BYTES = 4 << 20
+# The minimum size charged for an earlier revision, so that a batch with history stays within LEDGER_BATCH_MAX.
+_REVISION_BYTES_MIN = 4 << 10
 
 
 async def import_file(task: ImportTask) -> FileImported:
@@ -116,9 +121,9 @@ class _BatchWriter:
         last = False
         while not last:
             now = task.ctx.now()
-            batch = await asyncio.to_thread(batches.next_batch, entries)
+            batch = await asyncio.to_thread(next_batch, entries)
             new = await self._accept(batch, now)
-            last = batches.is_last(batch)
+            last = _is_last_batch(batch)
             run = structs.replace(
                 self.run,
                 position=self.run.position + len(batch),
@@ -140,7 +145,7 @@ class _BatchWriter:
     async def _replay(self, entries: Iterator[Entry]) -> None:
         """Skip the entries before the interruption, but count their losses again, because no report was shown."""
         done = itertools.islice(entries, self.run.position)
-        while batch := await asyncio.to_thread(batches.next_batch, done):
+        while batch := await asyncio.to_thread(next_batch, done):
             if self.run.skipped:
                 await self._accept(batch, self._task.ctx.now())
         self._task.personal = 0
@@ -231,6 +236,31 @@ async def _find_voted_facts(task: ImportTask, voted_ids: frozenset[int | str]) -
                     local_ids[old_id] = fact_id
 
     entries = _read_entries(task) if voted_ids else iter(())
-    while batch := await asyncio.to_thread(batches.next_batch, entries):
+    while batch := await asyncio.to_thread(next_batch, entries):
         await task.ctx.database.read(partial(look_up, batch=batch))
     return local_ids
+
+
+def next_batch(entries: Iterator[Entry]) -> list[Entry]:
+    """Take up to IMPORT_BATCH_FACTS entries, stopping early once they reach IMPORT_BATCH_BYTES."""
+    batch: list[Entry] = []
+    size = 0
+    while len(batch) < limits.IMPORT_BATCH_FACTS and size < IMPORT_BATCH_BYTES:
+        entry = next(entries, None)
+        if entry is None:
+            break
+        batch.append(entry)
+        size += _measure_entry(entry)
+    return batch
+
+
+def _is_last_batch(batch: list[Entry]) -> bool:
+    """Check whether the batch ended because the entries ran out."""
+    return len(batch) < limits.IMPORT_BATCH_FACTS and sum(map(_measure_entry, batch)) < IMPORT_BATCH_BYTES
+
+
+def _measure_entry(entry: Entry) -> int:
+    if not isinstance(entry, Item):
+        return 0
+    earlier = entry.origin.earlier if entry.origin else ()
+    return len(entry.content.encode()) + sum(max(_measure_entry(one), _REVISION_BYTES_MIN) for one in earlier)

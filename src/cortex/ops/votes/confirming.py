@@ -21,8 +21,8 @@ from cortex.memory.activity.client_names import name_client
 from cortex.memory.model import CONFIRMS_NOTE, Fact, StoredFact, is_resolved_false
 from cortex.memory.recall import ranks
 from cortex.memory.time_view import TimeView, effective_now
-from cortex.memory.updates import repeats, wording
-from cortex.memory.updates.reading import WORDINGS_MAX, date_order
+from cortex.memory.updates import wording
+from cortex.memory.updates.reading import WORDINGS_MAX, date_order, list_wording_ids
 from cortex.memory.updates.wording import Wording
 from cortex.ops.agents import persons
 from cortex.ops.agents.persons import is_client_agent
@@ -183,10 +183,10 @@ def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now:
 async def _list_wordings(ctx: Context, stored: StoredFact, same: Sequence[Fact]) -> set[str] | None:
     """The ids of all earlier wordings of a statement, also private ones. None if there are too many to tell."""
     known = {stored.id, *(fact.id for fact in same)}
-    found = await ctx.database.read(lambda tx: repeats.list_wordings(tx, known))
+    found = await ctx.database.read(lambda tx: list_wording_ids(tx, known))
     if ctx.caller.grant.key is None and ctx.private.exists():
         private = await ctx.private.open(ctx)
-        found |= await private.database.read(lambda tx: repeats.list_wordings(tx, known | found))
+        found |= await private.database.read(lambda tx: list_wording_ids(tx, known | found))
     return None if len(found) >= WORDINGS_MAX else (found - {stored.id}) | {fact.id for fact in same}
 
 
