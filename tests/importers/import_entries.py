@@ -2,9 +2,8 @@
 
 from pathlib import Path
 
-from cortex import importers
-from cortex.importers import Item, Skip
-from cortex.importers.items import DETECT_ALL, Notice, ReadOptions
+from cortex.importers import readers
+from cortex.importers.items import DETECT_ALL, Item, Notice, ReadOptions, Skip
 
 
 def write(tmp_path: Path, content: str | bytes, name: str = "given") -> Path:
@@ -14,12 +13,12 @@ def write(tmp_path: Path, content: str | bytes, name: str = "given") -> Path:
 
 
 def read(path: Path, format_name: str, options: ReadOptions = DETECT_ALL) -> list[Item | Skip]:
-    entries = importers.read(path, format_name, name="notes/given", options=options)
+    entries = readers.read(path, format_name, name="notes/given", options=options)
     return [entry for entry in entries if isinstance(entry, Item | Skip)]
 
 
 def notices(path: Path, format_name: str) -> str:
-    return "\n".join(one.text for one in importers.read(path, format_name, name="given") if isinstance(one, Notice))
+    return "\n".join(one.text for one in readers.read(path, format_name, name="given") if isinstance(one, Notice))
 
 
 def items(path: Path, format_name: str) -> list[Item]:

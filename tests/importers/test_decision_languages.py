@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from import_entries import items, read, skip, write
 
-from cortex import importers
-from cortex.importers import Item, Skip
+from cortex.importers import readers
+from cortex.importers.items import Item, Skip
 
 ENDED = {
     "superseded": [
@@ -93,7 +93,7 @@ def test_one_ended_decision_in_a_list_does_not_end_the_others(tmp_path: Path) ->
 def test_agent_rules_file_is_not_a_decision_record(tmp_path: Path) -> None:
     path = write(tmp_path, "# Rules\n## Status\n- Deprecated: the v1 API\n## Decision: SQLite\nOne file.\n")
 
-    found = importers.read(path, "markdown", name="api/AGENTS.md")
+    found = readers.read(path, "markdown", name="api/AGENTS.md")
 
     assert 2 == sum(isinstance(entry, Item) for entry in found)
 
@@ -105,7 +105,7 @@ def test_agent_rules_file_is_not_a_decision_record(tmp_path: Path) -> None:
 def test_the_index_of_the_records_has_no_status_of_its_own(tmp_path: Path, name: str, ended: bool) -> None:
     path = write(tmp_path, "# Records\nOne file each.\n## Status\n- Accepted\n- Deprecated\n- Superseded\n")
 
-    found = importers.read(path, "markdown", name=name)
+    found = readers.read(path, "markdown", name=name)
 
     assert ended != any(isinstance(entry, Item) for entry in found)
 

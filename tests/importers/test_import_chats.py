@@ -9,14 +9,15 @@ import pytest
 from format_samples import NOON, SHAREGPT, as_lines, chatgpt_node, claude_code_line, codex_lines
 from import_entries import read, write
 
-from cortex import importers
-from cortex.importers import Item, Skip
+from cortex.importers import readers
+from cortex.importers.detect import detect
+from cortex.importers.items import Item, Skip
 
 
 def take(tmp_path: Path, *values: Any) -> list[Item]:
     """The items of a file of which nothing may be lost."""
     path = write(tmp_path, as_lines(*values))
-    found = read(path, importers.detect(path))
+    found = read(path, detect(path))
     assert [] == [entry for entry in found if isinstance(entry, Skip) and entry.loss]
     return [entry for entry in found if isinstance(entry, Item)]
 
@@ -54,7 +55,7 @@ def test_a_large_export_is_not_held_in_memory(tmp_path: Path) -> None:
 
     tracemalloc.start()
     try:
-        count = sum(isinstance(entry, Item) for entry in importers.read(path, "chatgpt", name="c"))
+        count = sum(isinstance(entry, Item) for entry in readers.read(path, "chatgpt", name="c"))
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()

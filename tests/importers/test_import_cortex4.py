@@ -7,10 +7,10 @@ import apsw
 import pytest
 from import_entries import items, read, skip
 
-from cortex import importers
 from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid
-from cortex.importers import Item, Skip
+from cortex.importers.detect import detect
+from cortex.importers.items import Item, Skip
 
 FACTS_4 = """
 CREATE TABLE facts (
@@ -111,7 +111,7 @@ def test_the_columns_of_a_later_version_are_understood(path: Path) -> None:
 def test_the_file_is_recognised_whatever_its_name(path: Path) -> None:
     make(path, FACTS_5).close()
 
-    assert "cortex4" == importers.detect(path)
+    assert "cortex4" == detect(path)
 
 
 @pytest.mark.parametrize(
@@ -210,7 +210,7 @@ def test_unrelated_database_is_refused(path: Path, schema: str) -> None:
     make(path, schema).close()
 
     with pytest.raises(Invalid, match="not of a known program"):
-        importers.detect(path)
+        detect(path)
     with pytest.raises(Invalid, match="not of Cortex 4"):
         read(path, "cortex4")
 

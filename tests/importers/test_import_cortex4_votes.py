@@ -16,13 +16,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex import importers
 from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
-from cortex.importers import Item, Skip
+from cortex.importers import readers
 from cortex.importers.cortex4 import hash_chains
 from cortex.importers.cortex4 import votes as cortex4_votes
 from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, reason_of
+from cortex.importers.items import Item, Skip
 
 FACTS = """
 CREATE TABLE facts (
@@ -215,7 +215,7 @@ def test_vote_uses_the_same_fact_id_as_its_item(path: Path) -> None:
         "INSERT INTO consensus_votes (fact_id, agent, vote) SELECT id, 'ann', 1 FROM facts",
     )
 
-    items = [entry for entry in importers.read(path, "cortex4", name="n") if isinstance(entry, Item)]
+    items = [entry for entry in readers.read(path, "cortex4", name="n") if isinstance(entry, Item)]
     ids = [(item.meta or {})["cortex4"]["id"] for item in items]
     assert [1, 2, "a-3", 4, "012"] == [vote.fact for vote in found.votes] == ids
 

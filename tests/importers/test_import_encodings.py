@@ -6,9 +6,10 @@ import pytest
 from format_samples import NOON, SAMPLES
 from import_entries import items, notices, read, write
 
-from cortex import importers
 from cortex.base import times
 from cortex.errors import Invalid
+from cortex.importers import readers
+from cortex.importers.detect import detect
 from cortex.importers.items import ReadOptions
 
 
@@ -27,7 +28,7 @@ def test_a_sample_reads_alike_in_each_encoding_and_line_end(tmp_path: Path, form
             path = write(tmp_path, text.replace("\n", end).encode(codec), name)
             found = items(path, form)
 
-            assert form == importers.detect(path)
+            assert form == detect(path)
             assert contents == [item.content for item in found]
             assert times.canonical(NOON) == found[0].valid_from
 
@@ -77,7 +78,7 @@ def test_a_file_in_two_encodings_is_not_garbled(tmp_path: Path) -> None:
 )
 def test_an_impossible_option_is_refused(options: ReadOptions) -> None:
     with pytest.raises(Invalid):
-        importers.check_options(options)
+        readers.check_options(options)
 
 
 def test_runner_up_encoding_is_reported_with_a_sample(tmp_path: Path) -> None:

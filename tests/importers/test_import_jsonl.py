@@ -7,10 +7,9 @@ from typing import Any
 import pytest
 from import_entries import items, notices, read, skip, write
 
-from cortex import importers
 from cortex.base import limits
-from cortex.importers import Item, Skip
-from cortex.importers.items import ReadOptions
+from cortex.importers.detect import detect
+from cortex.importers.items import Item, ReadOptions, Skip
 from cortex.importers.records import json_records
 
 
@@ -95,7 +94,7 @@ def test_a_retired_fact_is_not_revived(tmp_path: Path) -> None:
 def test_unknown_key_goes_into_meta_and_is_reported(tmp_path: Path, extra: dict[str, Any]) -> None:
     path = write(tmp_path, line(content="x", tag="a, b", **extra))
 
-    (found,) = items(path, importers.detect(path))
+    (found,) = items(path, detect(path))
 
     assert ("x", ("a", "b"), extra) == (found.content, found.tags, found.meta)
     assert repr(next(iter(extra))) in notices(path, "jsonl")

@@ -8,8 +8,7 @@ from markdown_it import MarkdownIt
 
 from cortex.base import limits
 from cortex.errors import TooLarge
-from cortex.importers import Item, Skip
-from cortex.importers.items import DETECT_ALL
+from cortex.importers.items import DETECT_ALL, Item, Skip
 from cortex.importers.notes import markdown, sections
 
 DOCUMENT = """\

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from import_entries import items, skip, write
 
-from cortex.importers import Item
+from cortex.importers.items import Item
 
 MEMORY = {
     "id": "892db2ae",

@@ -9,9 +9,9 @@ import apsw
 import pytest
 from import_entries import items, read, skip, write
 
-from cortex import importers
 from cortex.errors import Invalid
-from cortex.importers import Item, Skip
+from cortex.importers.detect import detect
+from cortex.importers.items import Item, Skip
 
 CREATED = "2020-01-01T00:00:00.000000Z"
 DATABASES = {
@@ -50,12 +50,12 @@ def test_only_current_memories_are_read_from_a_database(tmp_path: Path, form: st
     expected = ("Graz", CREATED, () if form == "mem0" else ("home",))
     assert [expected] == [(one.content, one.valid_from, one.tags) for one in found if isinstance(one, Item)]
     assert not any(isinstance(one, Skip) and one.loss for one in found)
-    assert (form, before) == (importers.detect(path), path.read_bytes())
+    assert (form, before) == (detect(path), path.read_bytes())
 
 
 def test_the_database_of_a_known_program_is_named(tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="a Chroma database"):
-        importers.detect(make_database(tmp_path, "CREATE TABLE embedding_metadata (id)"))
+        detect(make_database(tmp_path, "CREATE TABLE embedding_metadata (id)"))
 
 
 @pytest.mark.parametrize("text_key", ["content", "memory"])
@@ -65,7 +65,7 @@ def test_the_database_of_a_known_program_is_named(tmp_path: Path) -> None:
 def test_deleted_and_expired_memories_are_skipped(tmp_path: Path, text_key: str, end: dict[str, str]) -> None:
     path = write_memory(tmp_path, **{text_key: "x"}, **end)
 
-    assert not skip(path, importers.detect(path)).loss
+    assert not skip(path, detect(path)).loss
 
 
 @pytest.mark.parametrize(
@@ -78,13 +78,13 @@ def test_deleted_and_expired_memories_are_skipped(tmp_path: Path, text_key: str,
 def test_a_memory_with_dates_is_true_until_its_end(tmp_path: Path, end: dict[str, str], until: str) -> None:
     path = write_memory(tmp_path, memory="x", created_at=CREATED, **end)
 
-    assert [(CREATED, until)] == [(item.valid_from, item.valid_until) for item in items(path, importers.detect(path))]
+    assert [(CREATED, until)] == [(item.valid_from, item.valid_until) for item in items(path, detect(path))]
 
 
 def test_mcp_memory_service_keeps_tags_type_and_date(tmp_path: Path) -> None:
     path = write_memory(tmp_path, content="x", tags=["ops"], memory_type="decision", created_at=1577836800.0)
 
-    (found,) = items(path, importers.detect(path))
+    (found,) = items(path, detect(path))
 
     assert (("ops",), "decision", CREATED) == (found.tags, found.type, found.valid_from)
 

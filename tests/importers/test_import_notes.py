@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from import_entries import items, read, write
 
-from cortex import importers
+from cortex.importers import readers
 from cortex.importers.items import Item, Passage, Skip
 
 
@@ -108,7 +108,7 @@ LINES = [
 def test_no_word_of_a_note_vanishes_unreported(mark: str, front: list[str], body: list[str], vault: bool) -> None:
     text = re.sub("W", lambda found: f"w{found.start()}x", "\n".join([mark, *front, mark, *body]))
     with tempfile.TemporaryDirectory() as folder:
-        found = list(importers.read(write(Path(folder), text), "obsidian" if vault else "markdown", name="n"))
+        found = list(readers.read(write(Path(folder), text), "obsidian" if vault else "markdown", name="n"))
 
     facts = [entry for entry in found if isinstance(entry, Item)]
     kept = str([(item.content, item.meta.get("front_matter")) for item in facts])

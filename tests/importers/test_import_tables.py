@@ -8,9 +8,9 @@ import openpyxl
 import pytest
 from import_entries import items, notices, read, write
 
-from cortex import importers
 from cortex.errors import Invalid
 from cortex.importers.dates import DateReader
+from cortex.importers.detect import detect
 from cortex.importers.items import Item, ReadOptions, Skip
 
 NOTES = [("Pay, then ship", "2026-01-02"), ("Backups run at 02:00", "2026-01-15")]
@@ -21,7 +21,7 @@ def summarize(path: Path, **options: Any) -> list[Any]:
     given = ReadOptions(timezone="UTC", **options)
     return [
         (entry.content, (entry.valid_from or "")[:10]) if isinstance(entry, Item) else f"{entry.where}: {entry.reason}"
-        for entry in read(path, importers.detect(path, given), given)
+        for entry in read(path, detect(path, given), given)
         if isinstance(entry, Item) or (isinstance(entry, Skip) and entry.loss)
     ]
 

@@ -11,11 +11,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from import_entries import read, write
 
-from cortex import importers
 from cortex.base import limits
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge
-from cortex.importers import Item, files
-from cortex.importers.items import check_item
+from cortex.importers import files, readers
+from cortex.importers.detect import detect
+from cortex.importers.items import Item, check_item
 from cortex.importers.records import json_records
 from sampling import examples
 
@@ -57,7 +57,7 @@ MEMORY = '{"id": "1", "memory": "x", "metadata": {"role": "r", "content": "c"}}'
 def test_the_format_is_found_from_name_and_content(tmp_path: Path, name: str, content: str, expected: str) -> None:
     path = write(tmp_path, content, name)
 
-    assert expected == importers.detect(path)
+    assert expected == detect(path)
 
 
 @pytest.mark.parametrize(
@@ -75,25 +75,25 @@ def test_binary_data_is_named_and_refused(tmp_path: Path, content: bytes, found:
     path = write(tmp_path, content, "notes.md")
 
     with pytest.raises(Invalid, match=found):
-        importers.detect(path)
+        detect(path)
 
 
 def test_unterminated_string_is_scanned_once(tmp_path: Path) -> None:
     path = write(tmp_path, '{"a' + '\\"' * files.IMPORT_SNIFF_BYTES, "a.txt")
 
-    assert {"jsonl"} == {importers.detect(path) for _ in range(50)}
+    assert {"jsonl"} == {detect(path) for _ in range(50)}
 
 
 def test_latin1_text_is_text(tmp_path: Path) -> None:
     path = write(tmp_path, "déjà vu\n".encode("latin-1"))
 
-    assert "text" == importers.detect(path)
+    assert "text" == detect(path)
 
 
-@pytest.mark.parametrize("format_name", importers.FORMATS)
+@pytest.mark.parametrize("format_name", readers.FORMATS)
 def test_missing_file_raises_before_reading(tmp_path: Path, format_name: str) -> None:
     with pytest.raises(NotFound, match=r"none\.md"):
-        importers.read(tmp_path / "none.md", format_name, name="none.md")
+        readers.read(tmp_path / "none.md", format_name, name="none.md")
 
 
 def test_only_regular_files_are_opened(tmp_path: Path) -> None:
@@ -102,7 +102,7 @@ def test_only_regular_files_are_opened(tmp_path: Path) -> None:
 
     for path in (pipe, tmp_path):
         with pytest.raises(Invalid, match="not a regular file"):
-            importers.detect(path)
+            detect(path)
 
 
 def test_a_file_over_the_limit_is_refused(tmp_path: Path) -> None:
@@ -111,7 +111,7 @@ def test_a_file_over_the_limit_is_refused(tmp_path: Path) -> None:
         file.truncate(limits.IMPORT_FILE_BYTES_MAX + 1)
 
     with pytest.raises(TooLarge, match=str(limits.IMPORT_FILE_BYTES_MAX)):
-        importers.detect(path)
+        detect(path)
 
 
 def test_a_json_value_over_the_limit_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -126,14 +126,14 @@ def test_a_json_value_over_the_limit_is_named(tmp_path: Path, monkeypatch: pytes
 def test_every_format_is_documented() -> None:
     page = (Path(__file__).parents[2] / "docs" / "reference" / "import-formats.md").read_text()
 
-    assert [] == [name for name in importers.FORMATS if f"`{name}`" not in page]
+    assert [] == [name for name in readers.FORMATS if f"`{name}`" not in page]
 
 
 def test_unknown_format_suggests_the_closest(tmp_path: Path) -> None:
     path = write(tmp_path, b"")
 
     with pytest.raises(Invalid, match="did you mean mem0"):
-        importers.read(path, "memo", name="a")
+        readers.read(path, "memo", name="a")
 
 
 @pytest.mark.parametrize("name", ["", " ", "a\nb", "a\0", "x" * (limits.KEY_CHARS_MAX + 1), "\udcff"])
@@ -141,19 +141,19 @@ def test_a_name_that_cannot_be_part_of_a_key_is_refused(tmp_path: Path, name: st
     path = write(tmp_path, b"x")
 
     with pytest.raises(Invalid, match="cannot name a file"):
-        importers.read(path, "text", name=name)
+        readers.read(path, "text", name=name)
 
 
 def test_reading_is_lazy(tmp_path: Path) -> None:
     path = write(tmp_path, FACT + "\n" + "x" * 1_000_000)
 
-    found = importers.read(path, "jsonl", name="a")
+    found = readers.read(path, "jsonl", name="a")
 
     assert isinstance(next(found), Item)
 
 
 @pytest.mark.parametrize(
-    "format_name", [name for name in importers.FORMATS if not name.startswith(("cortex", "xlsx", "obsidian"))]
+    "format_name", [name for name in readers.FORMATS if not name.startswith(("cortex", "xlsx", "obsidian"))]
 )
 def test_an_empty_file_has_no_entries(tmp_path: Path, format_name: str) -> None:
     for content in (b"", b"\xef\xbb\xbf", b"\r\n\r\n"):
@@ -188,7 +188,7 @@ HOSTILE = st.one_of(
 )
 
 
-@pytest.mark.parametrize("format_name", importers.FORMATS)
+@pytest.mark.parametrize("format_name", readers.FORMATS)
 @given(content=HOSTILE)
 @settings(max_examples=examples(20, 200), deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 def test_no_bytes_break_a_reader(tmp_path: Path, format_name: str, content: bytes) -> None:
@@ -196,7 +196,7 @@ def test_no_bytes_break_a_reader(tmp_path: Path, format_name: str, content: byte
 
     try:
         found = read(path, format_name)
-        assert importers.detect(path) in importers.FORMATS
+        assert detect(path) in readers.FORMATS
     except CortexError:
         return
 

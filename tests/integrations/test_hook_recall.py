@@ -33,7 +33,7 @@ def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
     slow = {
         "asyncio",
         "click",
-        "cortex.importers",
+        "cortex.importers.items",
         "cortex.ops",
         "dataclasses",
         "inspect",

@@ -16,7 +16,7 @@ from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.context import Context
 
 if TYPE_CHECKING:
-    from cortex.importers import Item
+    from cortex.importers.items import Item
 
 P = ParamSpec("P")
 T = TypeVar("T")

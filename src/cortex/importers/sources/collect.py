@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, structs
 
-from cortex import importers
 from cortex.base import limits
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.importers import file_kinds, files
+from cortex.importers.detect import detect
 from cortex.importers.items import ReadOptions
 from cortex.importers.notes import exported, markdown
 from cortex.importers.sources import folders, ignore_rules
@@ -139,7 +139,7 @@ class SourceFiles(ExitStack):
     def _is_wanted(self, path: Path) -> bool:
         """Check whether to read a non-Markdown file in a folder. Raises NoNotes for settings and similar files."""
         if self._format is None:
-            importers.detect(path, self._options, in_folder=True)
+            detect(path, self._options, in_folder=True)
         return self._format not in {*markdown.FORMATS, exported.FORMAT}
 
     def _add_archive(self, source: SourceFile, depth: int) -> None:

@@ -14,13 +14,14 @@ from typing import Annotated, Any
 from msgspec import Meta, Struct
 from msgspec.structs import replace
 
-from cortex import importers
 from cortex.base import limits
 from cortex.base.ids import short
 from cortex.base.sensitive import credentials
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.importers import Item, document_names
+from cortex.importers import document_names, readers
+from cortex.importers.detect import detect
+from cortex.importers.items import Item
 from cortex.memory import captured, lookup
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
@@ -118,7 +119,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
         | None
     ) = None
     format: (
-        Annotated[str, Meta(description=f"The format of the files: {', '.join(importers.FORMATS)}. Default: detected.")]
+        Annotated[str, Meta(description=f"The format of the files: {', '.join(readers.FORMATS)}. Default: detected.")]
         | None
     ) = None
     project: fields.Project | None = None
@@ -293,7 +294,7 @@ def _read_file_sample(paths: list[str], file_format: str | None, now: str) -> _S
 
 
 def _read_items(path: Path, file_format: str | None) -> Iterator[Item]:
-    entries = importers.read(path, file_format or importers.detect(path), name=path.name)
+    entries = readers.read(path, file_format or detect(path), name=path.name)
     return (entry for entry in entries if isinstance(entry, Item))
 
 

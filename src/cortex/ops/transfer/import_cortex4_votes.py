@@ -16,9 +16,8 @@ from cortex.base import ids, limits
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.errors import NotFound, Retracted, Sensitive
-from cortex.importers import Skip
 from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, reason_of
-from cortex.importers.items import place_name
+from cortex.importers.items import Skip, place_name
 from cortex.memory import vote_target
 from cortex.memory.project_access import EVERYWHERE
 from cortex.ops import refuse_secrets

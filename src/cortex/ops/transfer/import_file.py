@@ -9,14 +9,14 @@ from functools import partial
 
 from msgspec import structs
 
-from cortex import importers
 from cortex.base import limits
 from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.importers import files
+from cortex.importers import files, readers
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.cortex4 import votes as cortex4_votes
+from cortex.importers.detect import detect
 from cortex.importers.items import Entry, Item, Skip
 from cortex.importers.notes import exported, markdown
 from cortex.memory.changes import facts, import_runs, restored_facts
@@ -59,14 +59,14 @@ async def import_file(task: ImportTask) -> FileImported:
 
 def _choose_format(task: ImportTask) -> str:
     files.check_size(task.path)
-    file_format = task.format or importers.detect(task.path, task.request.read_options())
+    file_format = task.format or detect(task.path, task.request.read_options())
     # An export made with `--format markdown` is likely to be imported with the same option.
     may_be_export = file_format in {"markdown", "obsidian"} or (file_format == "text" and not task.format)
     return exported.FORMAT if may_be_export and exported.is_export(task.path) else file_format
 
 
 def _read_entries(task: ImportTask) -> Iterator[Entry]:
-    return importers.read(task.path, task.format, name=task.name, options=task.request.read_options())
+    return readers.read(task.path, task.format, name=task.name, options=task.request.read_options())
 
 
 async def _import_entries(task: ImportTask) -> None:

@@ -4,9 +4,9 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from cortex import importers
 from cortex.base import limits
 from cortex.errors import Invalid
+from cortex.importers import readers
 from cortex.importers.items import ReadOptions
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ops import fields
@@ -107,7 +107,7 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
             max_length=limits.IMPORT_FILES_MAX,
         ),
     ]
-    format: Annotated[str, Meta(description=f"One of {', '.join(importers.FORMATS)}. Default: detected.")] | None = None
+    format: Annotated[str, Meta(description=f"One of {', '.join(readers.FORMATS)}. Default: detected.")] | None = None
     project: fields.Project | None = None
     end_missing: Annotated[
         bool, Meta(description="End the facts of Markdown sections and files deleted since the last import.")
@@ -139,14 +139,14 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
 
     def check(self) -> None:
         """Raise Invalid for an unknown format or conflicting options."""
-        if self.format is not None and self.format not in importers.FORMATS:
-            raise Invalid(f"unknown format {self.format[:40]!r}", f"use one of {', '.join(importers.FORMATS)}")
+        if self.format is not None and self.format not in readers.FORMATS:
+            raise Invalid(f"unknown format {self.format[:40]!r}", f"use one of {', '.join(readers.FORMATS)}")
         if self.all_projects and self.project is not None:
             raise Invalid("`project` and `all_projects` cannot be combined", "pass only one of them")
         if self.name is not None and len(self.paths) > 1:
             raise Invalid("`name` cannot be used with several paths", "import them one by one")
         fields.check_name("name", self.name)
-        importers.check_options(self.read_options())
+        readers.check_options(self.read_options())
 
     def read_options(self) -> ReadOptions:
         """Return the options for the file readers."""

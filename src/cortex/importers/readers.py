@@ -1,0 +1,91 @@
+"""The table of file formats, and the function that reads a file in any of them."""
+
+import difflib
+import pkgutil
+from collections.abc import Iterator
+from pathlib import Path
+
+from msgspec import structs
+
+from cortex.base import limits
+from cortex.errors import Invalid, Unavailable
+from cortex.importers import dates, decoding, file_kinds, files
+from cortex.importers.cortex4 import facts as cortex4_facts
+from cortex.importers.detect import detect
+from cortex.importers.items import DETECT_ALL, Entry, Notice, ReadOptions
+from cortex.importers.records import columns, csv_notes
+
+# Readers are listed by name so that each one, with its dependencies, is imported only when needed.
+_READERS = {
+    "jsonl": "records.jsonl:read",
+    "json": "records.jsonl:read",
+    "yaml": "records.yaml_notes:read",
+    "csv": "records.csv_notes:read",
+    "tsv": "records.csv_notes:read",
+    "xlsx": "records.xlsx_notes:read",
+    "markdown": "notes.markdown:read",
+    "decisions": "notes.markdown:read_decisions",
+    "obsidian": "notes.markdown:read_vault_note",
+    "cortex-markdown": "notes.exported:read",
+    "text": "text:read",
+    "dialogue": "chats.dialogue:read",
+    "sharegpt": "chats.dialogue:read",
+    "chatgpt": "chats.chatgpt:read",
+    "claude": "chats.claude:read",
+    "claude-code": "chats.agent_sessions:read",
+    "codex": "chats.agent_sessions:read",
+    "gemini-cli": "chats.agent_sessions:read",
+    "mcp-memory": "memories.mcp_memory:read",
+    "mem0": "memories.mem0:read",
+    "openmemory": "memories.openmemory:read",
+    "mcp-memory-service": "memories.memory_service:read",
+    "claude-mem": "memories.claude_mem:read",
+    "cortex": "memories.cortex_file:read",
+}
+FORMATS = (*_READERS, "cortex4")
+
+
+def check_options(options: ReadOptions) -> None:
+    """Raise Invalid for an option value that is wrong regardless of the file."""
+    if options.encoding is not None:
+        decoding.look_up_codec(options.encoding)
+    if options.separator is not None:
+        csv_notes.parse_separator(options.separator)
+    if options.timezone is not None:
+        dates.look_up_zone(options.timezone)
+    columns.parse_choices(options.columns)
+
+
+def read(path: Path, format: str, *, name: str, options: ReadOptions = DETECT_ALL) -> Iterator[Entry]:  # noqa: A002
+    """Stream the entries of a file in order. `name` identifies the file in sources, fact keys and threads.
+
+    Bad arguments and missing or oversized files raise immediately. Damaged content raises during iteration.
+    """
+    if format not in FORMATS:
+        near = difflib.get_close_matches(format[:64], FORMATS, n=1, cutoff=0.0)[0]
+        raise Invalid(f"unknown format {format[:64]!r}", f"did you mean {near}? The formats are {', '.join(FORMATS)}")
+    if not name.strip() or len(name) > limits.KEY_CHARS_MAX or not name.isprintable():
+        raise Invalid(
+            f"the file name {name[:64]!r} cannot be used in fact keys",
+            f"use at most {limits.KEY_CHARS_MAX} printable characters",
+        )
+    files.check_size(path)
+    return _read_entries(path, format, name, options)
+
+
+def _read_entries(path: Path, form: str, name: str, options: ReadOptions) -> Iterator[Entry]:
+    try:
+        if form == "cortex4":
+            yield from cortex4_facts.read(path, name)
+            return
+        if files.read_head(path).startswith((files.SQLITE_MAGIC, *file_kinds.ZIP_MAGIC)):
+            if form != "cortex" and (actual := detect(path)) != form:
+                raise Invalid(f"{str(path)!r} is in the format {actual}, not {form}", "leave out --format")
+        else:
+            codec, remark = decoding.find_encoding(path, options.encoding)
+            options = structs.replace(options, encoding=codec)
+            if remark:
+                yield Notice(remark)
+        yield from pkgutil.resolve_name(f"cortex.importers.{_READERS[form]}")(path, name, options)
+    except OSError as error:
+        raise Unavailable(f"cannot read {str(path)!r}: {error}", "check the file and try again") from None
