@@ -1,1 +1,1 @@
-"""The transactions log: its Merkle tree, its signed checkpoints and the proofs an outsider can check."""
+"""The transactions log: its Merkle tree, its signed checkpoints, and proofs that third parties can check."""

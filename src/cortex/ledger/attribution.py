@@ -1,8 +1,8 @@
-"""Side records that say which API key made which ledger entries.
+"""Records of which API key made which ledger entries, stored outside the ledger.
 
-Each record covers consecutive entries of one origin and names the hash of the last. The records of a file form a hash
-chain, and this node signs the chain's length and hash. The signed head replaces the previous one, so the file holds no
-signature for a shorter chain.
+Each record covers consecutive entries of one origin and contains the hash of the last one. The records form a hash
+chain, and this node signs the chain's length and hash. Each signed head replaces the previous one, so the database
+holds no signature for a shorter chain.
 """
 
 import hashlib
@@ -20,7 +20,7 @@ from cortex.ledger.node_key import NodeKey
 _HEADER = "cortex-attribution/v1"
 _CODE = "KEY_RECORD"
 _COLUMNS = "seq, origin, first, last, entry_hash, key_id, key_name, synced"
-# A record lapses if `cluster rejoin` has replaced its entries.
+# A record no longer applies if `cluster rejoin` has replaced its entries.
 _COVERING = """
 SELECT a.first, a.last, a.key_id, a.key_name, a.synced FROM attribution AS a
 WHERE a.origin = ?1 AND a.last >= ?2 AND a.entry_hash = (
@@ -29,7 +29,7 @@ ORDER BY a.last"""
 
 
 class UsedKey(NamedTuple):
-    """An API key. `synced`: a device brought the entries with it, rather than making them through this node."""
+    """An API key. `synced` is true if a device used the key to sync the entries, rather than to create them here."""
 
     id: str
     name: str
@@ -53,7 +53,6 @@ class ChainHead(NamedTuple):
 
 
 def read_key(tx: Tx, key_id: str, *, synced: bool = False) -> UsedKey:
-    """Look up the name of an API key."""
     return UsedKey(key_id, str(value(tx, "SELECT name FROM api_key WHERE id = ?", (key_id,)) or key_id), synced)
 
 
@@ -64,7 +63,7 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
     try:
         size, hashed = _read_head(tx)
     except (Corrupt, Invalid):
-        # Writes go on, but the new signature must not cover up the edit: this chain will never verify.
+        # Allow the write, but do not let the new signature hide the tampering: this chain will never verify.
         size, hashed = 0, "broken"
     size = max(size, integer(tx, "SELECT ifnull(max(seq), 0) FROM attribution"))
     for span in _merge_adjacent(spans):
@@ -76,14 +75,14 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
         size += 1
         row = (size, span.origin, span.first, span.last, entry_hash, span.key.id, span.key.name, int(span.key.synced))
         tx.execute(f"INSERT INTO attribution ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
-        hashed = _extend(hashed, row)
+        hashed = _extend_chain(hashed, row)
     signer = node_key.signer(str(value(tx, "SELECT origin FROM ledger_log WHERE active = 1")))
     note = checkpoint.sign_text(f"{_HEADER} {size} {hashed}\n", signer)
     tx.execute("UPDATE file_state SET attribution_head = ?", (note,))
 
 
 def list_spans(tx: Tx, origin: str, first: int, last: int) -> Iterator[KeySpan]:
-    """The spans within the entries `first` to `last`, cut to them."""
+    """Yield the spans that overlap the entries `first` to `last`, clipped to that range."""
     rows: Any = tx.execute(_COVERING, (origin, first))
     for start, end, key_id, name, synced in rows:
         if start <= last:
@@ -93,24 +92,24 @@ def list_spans(tx: Tx, origin: str, first: int, last: int) -> Iterator[KeySpan]:
 
 
 def find_key(tx: Tx, origin: str, idx: int) -> UsedKey | None:
-    """The API key of an entry; None if it was made on the file itself, or before keys were recorded."""
+    """Return an entry's API key, or None if the entry was written locally or before keys were recorded."""
     return next((span.key for span in list(list_spans(tx, origin, idx, idx))), None)
 
 
 def check(tx: Tx, findings: Findings, remembered: ChainHead, *, incremental: bool) -> ChainHead:
-    """Compare the records with their signed head and with the last verification. Returns the head that they give."""
+    """Compare the records with their signed head and with the last verification. Return the computed head."""
     size, hashed = remembered if incremental else ChainHead()
     is_continued = size == remembered.size
     for row in tx.execute(f"SELECT {_COLUMNS} FROM attribution WHERE ?1 = 0 OR seq > ?1 ORDER BY seq", (size,)):
-        size, hashed = size + 1, _extend(hashed, row)
+        size, hashed = size + 1, _extend_chain(hashed, row)
         is_continued = is_continued or (size, hashed) == remembered
     try:
         signed = _read_head(tx)
     except (Corrupt, Invalid) as error:
-        findings.add(_CODE, f"the head of the API key records is not signed by this file's log: {error.message}")
+        findings.add(_CODE, f"the head of the API key records is not signed by this database's log: {error.message}")
         return ChainHead(size, hashed)
     if signed.size != size:
-        findings.add(_CODE, f"the file has {size} API key records, but {signed.size} were signed")
+        findings.add(_CODE, f"the database has {size} API key records, but {signed.size} were signed")
     elif signed.hash != hashed:
         findings.add(_CODE, "an API key record differs from the one that was signed")
     elif not is_continued:
@@ -118,7 +117,7 @@ def check(tx: Tx, findings: Findings, remembered: ChainHead, *, incremental: boo
     return ChainHead(size, hashed)
 
 
-def _extend(hashed: str, row: tuple[object, ...]) -> str:
+def _extend_chain(hashed: str, row: tuple[object, ...]) -> str:
     return hashlib.sha256(hashed.encode() + msgspec.json.encode(row)).hexdigest()
 
 
@@ -133,7 +132,7 @@ def _merge_adjacent(spans: Iterable[KeySpan]) -> list[KeySpan]:
 
 
 def _read_head(tx: Tx) -> ChainHead:
-    """The signed head. Raises Corrupt unless the active log, or one that it continues, signed it."""
+    """Return the signed head. Raises Corrupt unless the active log or one of its predecessors signed it."""
     note = value(tx, "SELECT attribution_head FROM file_state")
     if note is None:
         return ChainHead()
@@ -142,11 +141,11 @@ def _read_head(tx: Tx) -> ChainHead:
     match checkpoint.verify_text(str(note), [vkey] if vkey else []).split():
         case [header, size, hashed] if header == _HEADER and size.isdecimal():
             return ChainHead(int(size), hashed)
-    raise Corrupt("the signed text is not a head", chain.EDITED)
+    raise Corrupt("the signed text is not the head of the API key records", chain.EDITED)
 
 
 def _list_own_logs(tx: Tx) -> Iterator[chain.LogState]:
-    """The active log, then its predecessors. The other logs belong to other nodes, which must not sign here."""
+    """Yield the active log, then its predecessors. Other logs belong to other nodes, whose keys must not count."""
     log, seen = chain.active_log(tx), set[int]()
     while log is not None and log.id not in seen:
         yield log

@@ -1,4 +1,4 @@
-"""Review decisions in a form that outlives ids and salts, for exports and for moves between files."""
+"""Review decisions in a portable form, for exports and for moving facts between databases."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -20,7 +20,7 @@ from cortex.ledger.mark_entries import (
     stamp_revision,
 )
 
-# An import adds the fact's origin to `meta`.
+# Leave room for the fact's origin, which an import adds to `meta`.
 _META_RESERVE_BYTES = 1_024
 _CURRENT = (
     "SELECT r.fact_id, r.salt, r.valid_until FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
@@ -35,9 +35,10 @@ _HEIRS = (
 
 
 class FactDecisions(Struct, omit_defaults=True):
-    """The decisions about a fact as it is now. `holds_with` has the id endings of the facts of its dismissed links.
+    """The review decisions about the current revision of a fact.
 
-    Both facts of a link name each other, so it does not matter which arrives first.
+    `holds_with` lists the id suffixes of the facts whose link to this fact was dismissed. Both facts of a link name
+    each other, so the order of import does not matter.
     """
 
     reviewed: bool = False
@@ -46,7 +47,7 @@ class FactDecisions(Struct, omit_defaults=True):
 
 
 def read_decisions(connection: apsw.Connection, counts: str = "1") -> dict[str, FactDecisions]:
-    """All decisions of a file, by the ending of the fact's id. `counts` is a condition on marks (aliased `m`)."""
+    """Return all decisions, keyed by the suffix of the fact's id. `counts` is an SQL filter on marks (alias `m`)."""
     rows: Any = connection.execute(
         f"SELECT m.subject, max(m.digest) FROM transactions AS m WHERE {is_of_kind_sql(DECISION)} AND {counts}"
         " GROUP BY m.subject HAVING substr(max(m.digest), 25) > zeroblob(8)"
@@ -73,18 +74,18 @@ def read_decisions(connection: apsw.Connection, counts: str = "1") -> dict[str, 
 
 
 def _find_heirs(connection: apsw.Connection, endings: set[str]) -> dict[str, str]:
-    """For each retracted one of these facts, the wording of it that has its links in a memory without it."""
+    """Map each retracted fact among `endings` to the current duplicate that inherits its links in an export."""
     if not endings or not connection.table_exists(None, "fact_repeat"):
         return {}
     rows: Any = connection.execute(_HEIRS, (msgspec.json.encode(endings).decode(),))
     return {fact_id[-ENDING_DIGITS:]: heir[-ENDING_DIGITS:] for fact_id, heir in rows if heir}
 
 
-def add_to_meta(meta: Mapping[str, Any] | None, decided: FactDecisions | None) -> dict[str, Any] | None:
-    """The `meta` to export. A stored value of the key is dropped, since an agent may have written it."""
+def add_to_meta(meta: Mapping[str, Any] | None, decisions: FactDecisions | None) -> dict[str, Any] | None:
+    """Return the `meta` to export. Any stored REVIEW_EXPORT_KEY is dropped, since an agent may have written it."""
     plain = {name: item for name, item in (meta or {}).items() if name != REVIEW_EXPORT_KEY}
-    if decided is not None:
-        marked = plain | {REVIEW_EXPORT_KEY: msgspec.to_builtins(decided)}
+    if decisions is not None:
+        marked = plain | {REVIEW_EXPORT_KEY: msgspec.to_builtins(decisions)}
         # An import skips a fact whose `meta` is too large. It is better that the fact comes up for review again.
         if len(msgspec.json.encode(marked)) <= limits.META_BYTES_MAX - _META_RESERVE_BYTES:
             return marked
@@ -92,7 +93,7 @@ def add_to_meta(meta: Mapping[str, Any] | None, decided: FactDecisions | None) -
 
 
 def read_from_meta(meta: Mapping[str, Any]) -> FactDecisions | None:
-    """The decisions in an exported `meta`; None if they are malformed."""
+    """Return the decisions in an exported `meta`, or None if they are malformed."""
     try:
         return msgspec.convert(meta[REVIEW_EXPORT_KEY], FactDecisions)
     except msgspec.ValidationError:

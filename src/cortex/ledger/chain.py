@@ -1,8 +1,9 @@
-"""The append-only log in the database: starting one, appending to it, reading leaves and nodes for proofs.
+"""The append-only log in the database: start it, append to it, and read leaves and nodes for proofs.
 
-An append reads the log's state row inside the caller's transaction, so concurrent processes cannot fork the chain, and
-costs O(log n). Entries of one command form a batch: `batch` is the index of its first leaf, `batch_n` their number.
-Commands that follow each other in a transaction share the state: it is read once, and written after the last.
+An append costs O(log n). It reads the log's state row inside the caller's transaction, so concurrent processes cannot
+fork the chain. The entries of one command form a batch: `batch` is the index of the first leaf and `batch_n` is the
+number of leaves. Commands in the same transaction share the state, which is read once and written after the last
+command.
 """
 
 import secrets
@@ -30,14 +31,14 @@ LAYOUT = LogLayout(
     checkpoint_number_column="seq",
 )
 
-# The columns of a leaf in the order of its bytes.
+# The columns of a leaf, in the order in which they are encoded.
 LEAF_COLUMNS = "actor, batch, batch_n, digest, idx, kind, parent, prev, project, rev, subject, ts, v"
 
 
 class LogState(Struct, frozen=True):
-    """The state row of a log: what an append needs, and what a checkpoint says.
+    """The state row of a log, with the values that appends and checkpoints need.
 
-    `seen` is the time of the newest entry taken from other nodes; None in a file that never took any.
+    `seen` is the time of the newest entry received from other nodes, or None if the database never received any.
     """
 
     id: int
@@ -56,17 +57,17 @@ class LogState(Struct, frozen=True):
 
     @property
     def root(self) -> bytes:
-        """The root of the tree over all leaves."""
+        """The Merkle root over all leaves."""
         return merkle.range_root(merkle.range_decode(self.range, self.size), self.size)
 
     @property
     def incarnation(self) -> str:
-        """What tells this origin from every other one of its node."""
+        """The random suffix that distinguishes this origin from the node's other origins."""
         return self.origin.rpartition("/")[2]
 
 
 class EntryPosition(Struct, frozen=True):
-    """Where an entry stands: known before its bytes are, since those need the size of the batch."""
+    """The position of an entry. It is known before the entry's bytes are, since those include the batch size."""
 
     log: int
     idx: int
@@ -84,34 +85,32 @@ class _Entry(Struct, frozen=True):
 
 
 def new_origin(node: str | None = None) -> str:
-    """An origin nobody else has: the node's name and a random incarnation, 64 bits each."""
+    """Generate a unique origin from the node's name and a random incarnation, 64 bits each."""
     return f"cortex/{LOG}/{node or secrets.token_hex(8)}/{secrets.token_hex(8)}"
 
 
 def node_name(origin: str) -> str:
-    """The node's name in an origin."""
     return origin.split("/")[2]
 
 
 def logs(tx: Tx) -> list[LogState]:
-    """The state of every transactions log in the file, in the order in which it got them; the active one last."""
-    return [_state(row) for row in tx.execute(f"{_STATE} ORDER BY active AND seen IS NOT NULL, id")]
+    """Return the state of every transactions log in the order of arrival, with the active log last."""
+    return [_decode_state(row) for row in tx.execute(f"{_STATE} ORDER BY active AND seen IS NOT NULL, id")]
 
 
 def active_log(tx: Tx) -> LogState | None:
-    """The state of the log that this file appends to; None before `start`."""
+    """Return the state of the log that this database appends to, or None before `start_log`."""
     row = tx.execute(f"{_STATE} WHERE active = 1 AND log = '{LOG}'").fetchone()
-    return None if row is None else _state(row)
+    return None if row is None else _decode_state(row)
 
 
 def find_log(tx: Tx, origin: str) -> LogState | None:
-    """The state of an origin's log, if the file holds it."""
     row = tx.execute(f"{_STATE} WHERE origin = ?", (origin,)).fetchone()
-    return None if row is None else _state(row)
+    return None if row is None else _decode_state(row)
 
 
 def create_log(tx: Tx, origin: str, vkey: str, *, at: str, active: bool) -> LogState:
-    """Make the state row of a log whose first entry will bear the time `at`."""
+    """Create the state row of a log whose first entry will have the time `at`."""
     tx.execute(
         "INSERT INTO ledger_log (log, origin, vkey, active, size, head, range, ts, clock, checkpoints, "
         "sealed_size) VALUES (?, ?, ?, ?, 0, ?, x'', ?, 0, 0, 0)",
@@ -119,32 +118,32 @@ def create_log(tx: Tx, origin: str, vkey: str, *, at: str, active: bool) -> LogS
     )
     created = find_log(tx, origin)
     assert created is not None
-    return structs.replace(created, seen=None)  # which would move the first entry's time
+    return structs.replace(created, seen=None)  # `seen` would shift the time of the first entry.
 
 
 def start_log(tx: Tx, origin: str, vkey: str, *, at: str, actor: str) -> LogState:
-    """Begin a log and make it the active one. Its first leaf names the log before it, if any, with size and root."""
-    before = active_log(tx)
+    """Start a log and make it active. Its first leaf records the origin, size and root of the previous log, if any."""
+    previous = active_log(tx)
     parent = None
-    if before is not None:
-        parent = f"{before.origin} {before.size} {before.root.hex()}"
-        tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (before.id,))
-        # Strictly later: entries of two logs that bear the same time are ordered by their random origins.
-        at = max(at, _just_after(before.ts) if times.is_stored(before.ts) else before.ts)
+    if previous is not None:
+        parent = f"{previous.origin} {previous.size} {previous.root.hex()}"
+        tx.execute("UPDATE ledger_log SET active = 0 WHERE id = ?", (previous.id,))
+        # The time must be strictly later, because entries of two logs with equal times sort by their random origins.
+        at = max(at, _add_microsecond(previous.ts) if times.is_stored(previous.ts) else previous.ts)
     log = LogAppender(create_log(tx, origin, vkey, at=at, active=True))
     log.begin(at, actor)
     log.add("origin", subject=vkey, parent=parent)
     log.end()
     log.flush(tx)
-    begun = active_log(tx)
-    assert begun is not None
-    return begun
+    started = active_log(tx)
+    assert started is not None
+    return started
 
 
 def write_entries(
     tx: Tx, after: LogState, rows: list[tuple[object, ...]], nodes: list[tuple[int, int, int, bytes]]
 ) -> None:
-    """Insert leaves and roots of complete subtrees, and store the log's state `after` them."""
+    """Insert leaves and the roots of complete subtrees, and store `after` as the log's new state."""
     insert_rows(tx, _INSERT, rows)
     tx.executemany("INSERT INTO ledger_node (log, level, idx, hash) VALUES (?, ?, ?, ?)", nodes)
     tx.execute(
@@ -153,33 +152,35 @@ def write_entries(
     )
 
 
-def _just_after(ts: str) -> str:
+def _add_microsecond(ts: str) -> str:
     return times.later(ts, seconds=1e-6)
 
 
-# What to do about a state row that nothing of ours wrote.
+# The hint for a state row that Cortex cannot have written.
 EDITED = (
-    "somebody edited the file: `cortex ledger verify` and `cortex vote-ledger verify` say where; restore a backup with"
-    " `cortex restore FROM`"
+    "the database was edited outside Cortex: run `cortex ledger verify` and `cortex vote-ledger verify` to see "
+    "where, then restore a backup with `cortex restore FROM`"
 )
 
-# What the 14 hex digits of a `rev` can hold: up to the year 4253.
+# The 14 hex digits of a `rev` can hold times up to the year 4253.
 MICROS_END = 1 << 56
 
 
 class LogAppender:
-    """The end of a log in one transaction. Each command begins, adds its entries and ends; `flush` writes them."""
+    """An appender for one transaction. Each command calls `begin`, `add` and `end`, and `flush` writes the rows."""
 
     def __init__(self, state: LogState) -> None:
-        """`state` was read in this transaction. Raises Corrupt where nothing of ours wrote it."""
+        """Start from `state`, which must have been read in this transaction. Raises Corrupt if it is invalid."""
         if not times.is_stored(state.ts) or not 0 <= state.clock <= limits.SEQ_MAX:
-            raise Corrupt(f"the ledger's state row says {state.ts[:40]!r} and {state.clock}", EDITED)
+            raise Corrupt(
+                f"the ledger's state row has an invalid time or counter: {state.ts[:40]!r}, {state.clock}", EDITED
+            )
         self.opened = self._state = state
         self._incarnation = state.incarnation
         self._range = merkle.range_decode(state.range, state.size)
         self._size = state.size
         self._head = state.head
-        # Of the last entry: `rev` counts the entries of one microsecond.
+        # The time and counter of the last entry. The counter in a `rev` orders entries within one microsecond.
         self._last = state.ts
         self._clock = state.clock
         self._next = 0
@@ -187,22 +188,22 @@ class LogAppender:
         self.ts = state.ts
         self._micros = ""
         self.entries: list[_Entry] = []
-        # What `flush` writes: leaves, and roots of complete subtrees.
+        # The leaves and the roots of complete subtrees that `flush` will write.
         self._rows: list[tuple[object, ...]] = []
         self._nodes: list[tuple[int, int, int, bytes]] = []
 
     def begin(self, at: str, actor: str) -> None:
-        """Take in the entries of the next command, by `actor` at the wall clock's `at`."""
+        """Start the batch of a command that `actor` ran at wall-clock time `at`."""
         encoding.check_text("actor", actor)
         self.actor = actor
-        # Time in a log never runs back, whatever the wall clock does; within one microsecond the clock counts.
+        # Log time never goes backwards, even if the wall clock does. A counter orders entries with equal times.
         self.ts = max(at, self._last)
         seen = self._state.seen
         if seen is not None and self.ts <= seen <= times.later(at, seconds=limits.CLOCK_STEP_SECONDS):
-            self.ts = _just_after(seen)
+            self.ts = _add_microsecond(seen)
         micros = times.micros(self.ts)
         if not 0 <= micros < MICROS_END:
-            raise Unavailable(f"the clock says {self.ts}, which no entry can bear", "set the clock of this machine")
+            raise Unavailable(f"the system time is out of range: {self.ts}", "set the clock of this machine")
         self._micros = f"{micros:014x}"
         self._next = self._clock + 1 if self.ts == self._last else 0
         self.entries = []
@@ -217,7 +218,7 @@ class LogAppender:
         parent: str | None = None,
         versioned: bool = False,
     ) -> EntryPosition:
-        """Take an entry in; `versioned` gives it a `rev`: hybrid logical clock and origin, in one sortable text."""
+        """Add an entry to the batch. With `versioned`, it gets a `rev`: a sortable hybrid logical clock and origin."""
         if len(self.entries) >= limits.LEDGER_BATCH_MAX:
             raise Invalid(f"more than {limits.LEDGER_BATCH_MAX} changes in one command", "split the request")
         rev = None
@@ -228,13 +229,13 @@ class LogAppender:
         return placed
 
     def list_unwritten_digests(self, subject: str) -> list[bytes]:
-        """The digests of the entries about `subject` that are not in the table yet."""
+        """Return the digests of the entries about `subject` that have not been flushed yet."""
         digests = [row[8] for row in self._rows if row[4] == subject]
         digests += [entry.digest for entry in self.entries if entry.subject == subject]
         return [digest for digest in digests if isinstance(digest, bytes)]
 
     def end(self) -> None:
-        """Hash the entries of the command."""
+        """Finish the batch and hash its entries."""
         if not self.entries:
             return
         head = self._head
@@ -244,14 +245,14 @@ class LogAppender:
             completed = merkle.range_append(self._range, entry.placed.idx, head)
             if len(completed) > limits.NODE_LEVEL_MIN:
                 self._nodes += [(self._state.id, *node) for node in completed[limits.NODE_LEVEL_MIN :]]
-            self._rows.append(self._row(entry, before, head))
+            self._rows.append(self._build_row(entry, before, head))
         self._head = head
         self._size += len(self.entries)
         self._last = self.ts
         self._clock = self._next + len(self.entries) - 1
 
     def flush(self, tx: Tx) -> LogState:
-        """Write down all that was added, and where the log ends now; returns that."""
+        """Write all finished batches and return the log's new state."""
         if not self._rows:
             return self._state
         after = self._state = structs.replace(
@@ -267,10 +268,10 @@ class LogAppender:
         return after
 
     def _encode(self, entry: _Entry, prev: bytes) -> bytes:
-        # Only these come from callers; the rest is ours, in canonical form already.
-        for name, given in (("subject", entry.subject), ("project", entry.project)):
-            if given is not None:
-                encoding.check_text(name, given)
+        # Only these two fields come from callers. The others are already in canonical form.
+        for name, text in (("subject", entry.subject), ("project", entry.project)):
+            if text is not None:
+                encoding.check_text(name, text)
         digest = None if entry.digest is None else entry.digest.hex()
         place = entry.placed
         return encoding.encode(
@@ -280,7 +281,7 @@ class LogAppender:
             )
         )  # fmt: skip
 
-    def _row(self, entry: _Entry, prev: bytes, hashed: bytes) -> tuple[object, ...]:
+    def _build_row(self, entry: _Entry, prev: bytes, hashed: bytes) -> tuple[object, ...]:
         place = entry.placed
         return (
             place.log, place.idx, encoding.VERSION, entry.kind, entry.subject, entry.project, place.rev, entry.parent,
@@ -289,17 +290,17 @@ class LogAppender:
 
 
 def leaf_bytes(tx: Tx, log: int, idx: int) -> bytes:
-    """The hashed bytes of one leaf, encoded from its columns."""
+    """Return the hashed bytes of one leaf, encoded from its columns."""
     row = tx.execute(f"SELECT {LEAF_COLUMNS} FROM transactions WHERE log = ? AND idx = ?", (log, idx)).fetchone()
     if row is None:
-        raise Invalid(f"the log has no entry {idx}", "ask for an index below its size")
+        raise Invalid(f"the log has no entry {idx}", "pass an index below the size of the log")
     return encode_row(row)
 
 
 def encode_row(row: tuple[object, ...]) -> bytes:
-    """The hashed bytes of a row of LEAF_COLUMNS; hashes are stored as bytes and hashed as hex.
+    """Encode a row of LEAF_COLUMNS into the bytes that are hashed. Hashes are stored as bytes but encoded as hex.
 
-    Raises Corrupt for values that are not of their column's type.
+    Raises Corrupt if a value has the wrong type for its column.
     """
     actor, batch, batch_n, digest, idx, kind, parent, prev, *rest = row
     if not isinstance(prev, bytes) or not isinstance(digest, bytes | None):
@@ -317,11 +318,11 @@ _RESTORE = "restore a backup with `cortex restore FROM`"
 
 
 def open_log(tx: Tx, log_id: int) -> StoredLog:
-    """Return the tree and the checkpoints of one of the file's transaction logs."""
+    """Return the tree and the checkpoints of one transactions log."""
     return StoredLog(tx, LAYOUT, f"log = {log_id:d}")
 
 
-def _state(row: tuple[Any, ...]) -> LogState:
+def _decode_state(row: tuple[Any, ...]) -> LogState:
     number, origin, vkey, active_, *rest = row
     return LogState(number, origin, vkey, bool(active_), *rest)
 

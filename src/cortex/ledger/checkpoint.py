@@ -15,8 +15,8 @@ from cortex.errors import Corrupt, Invalid
 
 SEED_BYTES = 32
 
-# What a key is for: the byte before the public key in the texts of signed-note. A log signs the text of its notes,
-# a witness a time and the text (tlog-cosignature).
+# The key type is the byte before the public key in a signed-note verifier key. A log key signs the text of a note. A
+# witness key signs a timestamp and the text (tlog-cosignature).
 LOG = 1
 WITNESS = 4
 _ML_DSA = b"\x06"
@@ -28,17 +28,17 @@ _KEY_ID_BYTES = 4
 
 _CONTROL = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f]")
 _KEY_NAME = re.compile("[^\\s+\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
-# Extension lines follow the root. They are signed with the rest, and mean nothing here.
+# Extension lines may follow the root. The signature covers them, but Cortex ignores them.
 _BODY = re.compile("([^\n]+)\n(0|[1-9][0-9]{0,15})\n([A-Za-z0-9+/=]+)\n(?:[^\n]+\n)*")
 _SIGNATURE = re.compile(f"— ({_KEY_NAME.pattern}) ([A-Za-z0-9+/=]+)")
 _VKEY = re.compile(f"({_KEY_NAME.pattern})\\+([0-9a-f]{{8}})\\+([A-Za-z0-9+/=]+)")
 
-_hint = "take the text as the log or the witness gave it"
+_hint = "use the text exactly as the log or the witness returned it"
 
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint:
-    """What a log says of itself: these leaves, this root."""
+    """A log's statement of its size and Merkle root."""
 
     origin: str
     size: int
@@ -56,7 +56,7 @@ class Signature:
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A public key under a name; the two together are who signs. `kind` is LOG or WITNESS."""
+    """A named public key, which identifies a signer. `kind` is LOG or WITNESS."""
 
     name: str
     public: bytes
@@ -72,7 +72,7 @@ class Key:
 
     @property
     def vkey(self) -> str:
-        """The key as policies and leaf 0 write it."""
+        """The verifier key in text form, as it appears in policies and in leaf 0."""
         return f"{self.name}+{self.key_id.hex()}+{encode_base64(self._typed)}"
 
 
@@ -85,9 +85,11 @@ class Signer:
 
     def __post_init__(self) -> None:
         if _KEY_NAME.fullmatch(self.name) is None:
-            raise Invalid(f"{ascii(self.name)[:80]} is no name of a key", "leave out spaces, plus signs and controls")
+            raise Invalid(
+                f"invalid key name {ascii(self.name)[:80]}", "remove spaces, plus signs and control characters"
+            )
         if len(self.seed) != SEED_BYTES:
-            raise Invalid(f"a seed of {len(self.seed)} bytes", f"give {SEED_BYTES}")
+            raise Invalid(f"invalid seed length: {len(self.seed)} bytes", f"pass {SEED_BYTES} bytes")
 
     def __repr__(self) -> str:
         return f"Signer({self.name!r})"
@@ -102,79 +104,79 @@ class Signer:
 
 
 def parse_vkey(vkey: str, kind: int = LOG) -> Key:
-    """The key of a `<name>+<hex key id>+<base64>` text. Raises Invalid if it is not an Ed25519 key of this kind."""
+    """Parse `<name>+<hex key id>+<base64>`. Raises Invalid unless it is an Ed25519 key of this kind."""
     matched = _VKEY.fullmatch(vkey)
     if matched is None:
-        raise Invalid(f"{ascii(vkey)[:80]} is no verifier key", "the form is <name>+<key id>+<base64>")
+        raise Invalid(f"invalid verifier key {ascii(vkey)[:80]}", "use the form <name>+<key id>+<base64>")
     name, key_id, encoded = matched.groups()
     try:
         raw = decode_base64(encoded)
         key = Key(name, raw[1:], kind)
-        named = key.key_id.hex()
+        computed_id = key.key_id.hex()
     except Corrupt:
-        raise Invalid(f"{ascii(vkey)[:80]} is no verifier key", "its base64 is damaged") from None
+        raise Invalid(f"invalid verifier key {ascii(vkey)[:80]}", "its base64 is damaged; copy it again") from None
     if raw[:1] == _ML_DSA:
         raise Invalid(
             f"the key of {name} is an ML-DSA-44 key, whose signatures Cortex cannot check yet",
             "ask its operator for an Ed25519 key",
         )
     if raw[:1] != bytes([kind]) or len(key.public) != _PUBLIC_BYTES:
-        whose = "witness" if kind == WITNESS else "log"
-        raise Invalid(f"the key of {name} is not an Ed25519 {whose} key", f"give a key of type {kind}")
-    if named != key_id:
-        raise Invalid(f"the key of {name} has the id {named}, not {key_id}", "copy the whole verifier key again")
+        role = "witness" if kind == WITNESS else "log"
+        raise Invalid(f"the key of {name} is not an Ed25519 {role} key", f"pass a key of type {kind}")
+    if computed_id != key_id:
+        raise Invalid(f"the key of {name} has the id {computed_id}, not {key_id}", "copy the whole verifier key again")
     return key
 
 
 def body(checkpoint: Checkpoint) -> str:
-    """The text that is signed."""
+    """Return the text that a checkpoint's signature covers."""
     return f"{checkpoint.origin}\n{checkpoint.size}\n{encode_base64(checkpoint.root)}\n"
 
 
 def sign(checkpoint: Checkpoint, signer: Signer) -> str:
-    """The checkpoint as a note signed by `signer`."""
+    """Return the checkpoint as a signed note."""
     text = body(checkpoint)
     try:
         well_formed = _parse_body(text) == checkpoint
     except Corrupt as error:
         raise Invalid(error.message, "sign an origin of one line, a size and a root of 32 bytes") from None
     if not well_formed:
-        raise Invalid("an origin of several lines", "sign an origin of one line")
+        raise Invalid("the origin contains a line break", "sign an origin of one line")
     return sign_text(text, signer)
 
 
 def sign_text(text: str, signer: Signer) -> str:
-    """Any text that ends in a newline as a signed note."""
+    """Sign a text that ends in a newline, and return the note."""
     signature = SigningKey(signer.seed).sign(text.encode()).signature
     return f"{text}\n— {signer.name} {encode_base64(signer.key.key_id + signature)}\n"
 
 
 def parse(note: str) -> tuple[Checkpoint, tuple[Signature, ...]]:
-    """The checkpoint and the signature lines of a note, not verified. Raises Corrupt if malformed."""
+    """Split a note into its checkpoint and signatures without verifying them. Raises Corrupt if malformed."""
     text, signatures = split_note(note)
     return _parse_body(text), signatures
 
 
 def verify(note: str, vkeys: Iterable[str], threshold: int = 1, origin: str | None = None) -> Checkpoint:
-    """The checkpoint of a note that `threshold` different keys of `vkeys` have signed; else raises Corrupt.
+    """Return the note's checkpoint if `threshold` distinct keys of `vkeys` signed it. Otherwise raise Corrupt.
 
-    Lines of unknown keys are passed over, a bad signature of a known key fails the note. With `origin`, a
-    checkpoint of any other log fails too.
+    Signatures by unknown keys are ignored, but an invalid signature by a known key is an error. If `origin` is set, a
+    checkpoint of any other log is an error too.
     """
     checkpoint = _parse_body(verify_text(note, vkeys, threshold))
     if origin is not None and checkpoint.origin != origin:
-        raise Corrupt(f"a checkpoint of {checkpoint.origin}, not of {origin}", "give the checkpoint of this log")
+        raise Corrupt(f"the checkpoint belongs to {checkpoint.origin}, not to {origin}", "pass a checkpoint of this log")
     return checkpoint
 
 
 def verify_text(note: str, vkeys: Iterable[str], threshold: int = 1) -> str:
-    """The text of a note that `threshold` different keys of `vkeys` have signed; else raises Corrupt."""
+    """Return the note's text if `threshold` distinct keys of `vkeys` signed it. Otherwise raise Corrupt."""
     if threshold < 1:
-        raise Invalid(f"a threshold of {threshold}", "ask for at least one signature")
+        raise Invalid(f"invalid signature threshold: {threshold}", "require at least one signature")
     keys = [parse_vkey(vkey) for vkey in vkeys]
     text, signatures = split_note(note)
     signed = text.encode()
-    # Counted by key and not by name, or one key under two names would make a quorum.
+    # Count public keys rather than names. Otherwise one key under two names could form a quorum.
     good: set[bytes] = set()
     for line in signatures:
         for key in keys:
@@ -183,22 +185,22 @@ def verify_text(note: str, vkeys: Iterable[str], threshold: int = 1) -> str:
                 good.add(key.public)
     if len(good) < threshold:
         raise Corrupt(
-            f"{len(good)} of {threshold} signatures by known keys",
-            "give the keys of the log, or a note they signed",
+            f"too few signatures by known keys: {len(good)} of {threshold}",
+            "pass the log's keys, or a note that they signed",
         )
     return text
 
 
 def split_note(note: str) -> tuple[str, tuple[Signature, ...]]:
-    """The signed text, its newline included, and the signature lines of a note; Corrupt if malformed."""
+    """Split a note into its text (with the final newline) and its signatures. Raises Corrupt if malformed."""
     _check_characters(note)
-    # The text may hold empty lines: the last one in the note is the one before the signatures.
+    # The text may contain blank lines, so the last blank line is the separator.
     text, blank, lines = note.rpartition("\n\n")
     if not text or not blank or not lines.endswith("\n"):
-        raise Corrupt("a note without a text, an empty line and signatures that end in a newline", _hint)
+        raise Corrupt("malformed note: expected a text, a blank line, and signatures that end in a newline", _hint)
     signatures = tuple(parse_signature(line) for line in lines[:-1].split("\n"))
     if len(signatures) > limits.NOTE_SIGNATURES_MAX:
-        raise Corrupt(f"a note with {len(signatures)} signatures", f"at most {limits.NOTE_SIGNATURES_MAX} are read")
+        raise Corrupt(f"the note has too many signatures: {len(signatures)}", f"the limit is {limits.NOTE_SIGNATURES_MAX}")
     return text + "\n", signatures
 
 
@@ -207,7 +209,7 @@ def encode_base64(raw: bytes) -> str:
 
 
 def decode_base64(text: str) -> bytes:
-    """The bytes of a base64 text. Raises Corrupt unless it is the one text that encodes them."""
+    """Decode base64. Raises Corrupt unless the text is the canonical encoding."""
     try:
         raw = base64.b64decode(text, validate=True)
     except (binascii.Error, ValueError):
@@ -221,41 +223,41 @@ def _check_characters(note: str) -> None:
     try:
         size = len(note.encode())
     except UnicodeEncodeError:
-        raise Corrupt("a lone surrogate in a note", _hint) from None
+        raise Corrupt("the note contains a lone surrogate", _hint) from None
     if size > limits.NOTE_BYTES_MAX:
-        raise Corrupt(f"a note of {size} bytes", f"at most {limits.NOTE_BYTES_MAX} are read")
-    found = _CONTROL.search(note)
-    if found is not None:
-        raise Corrupt(f"U+{ord(found[0]):04X} in a note", _hint)
+        raise Corrupt(f"the note is too large: {size} bytes", f"the limit is {limits.NOTE_BYTES_MAX}")
+    control = _CONTROL.search(note)
+    if control is not None:
+        raise Corrupt(f"the note contains the control character U+{ord(control[0]):04X}", _hint)
 
 
 def parse_signature(line: str) -> Signature:
-    """One signature line without its newline. Raises Corrupt if malformed."""
+    """Parse one signature line without its newline. Raises Corrupt if malformed."""
     matched = _SIGNATURE.fullmatch(line)
     if matched is None:
-        raise Corrupt(f"{ascii(line)[:80]} is no signature line", _hint)
+        raise Corrupt(f"malformed signature line {ascii(line)[:80]}", _hint)
     raw = decode_base64(matched[2])
     if len(raw) <= _KEY_ID_BYTES:
-        raise Corrupt(f"a signature of {len(raw)} bytes by {matched[1]}", _hint)
+        raise Corrupt(f"the signature by {matched[1]} is too short: {len(raw)} bytes", _hint)
     return Signature(matched[1], raw[:_KEY_ID_BYTES], raw[_KEY_ID_BYTES:])
 
 
 def _parse_body(text: str) -> Checkpoint:
     matched = _BODY.fullmatch(text)
     if matched is None:
-        raise Corrupt("a note that is not an origin, a size and a root", _hint)
+        raise Corrupt("malformed checkpoint: expected an origin, a size and a root", _hint)
     _check_characters(matched[1])
     size, root = int(matched[2]), decode_base64(matched[3])
     if size > limits.SEQ_MAX or len(root) != _ROOT_BYTES:
-        raise Corrupt(f"a checkpoint of size {size} with a root of {len(root)} bytes", _hint)
+        raise Corrupt(f"malformed checkpoint: size {size}, root of {len(root)} bytes", _hint)
     return Checkpoint(matched[1], size, root)
 
 
 def verify_signature(key: Key, signed: bytes, signature: bytes) -> None:
-    """Raises Corrupt unless `signature` is that of `key` over `signed`."""
+    """Raise Corrupt unless `signature` is a valid signature by `key` over `signed`."""
     if len(signature) != _SIGNATURE_BYTES:
-        raise Corrupt(f"a signature of {len(signature)} bytes by {key.name}", _hint)
+        raise Corrupt(f"the signature by {key.name} has the wrong length: {len(signature)} bytes", _hint)
     try:
         VerifyKey(key.public).verify(signed, signature)
     except CryptoError:
-        raise Corrupt(f"a bad signature by {key.name}", "do not trust what this note says") from None
+        raise Corrupt(f"invalid signature by {key.name}", "do not trust this note") from None

@@ -1,4 +1,4 @@
-"""Signing checkpoints of our own log: every so many leaves, every so many seconds, and on demand."""
+"""Checkpoint signing for this node's log: after a number of leaves, after an interval, or on demand."""
 
 from contextlib import suppress
 from datetime import timedelta
@@ -13,7 +13,7 @@ from cortex.ledger.stored_log import LogLayout, StoredLog
 
 
 def ensure_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
-    """The active log; a new one where there is none yet, or where this machine does not hold the key of the old one."""
+    """Return the active log. Start a new one if there is none, or if this machine lacks its signing key."""
     state = chain.active_log(tx)
     if state is not None and key.vkey(state.origin) == state.vkey:
         return state
@@ -21,9 +21,9 @@ def ensure_log(tx: Tx, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
 
 
 def begin_origin(tx: Tx, before: chain.LogState | None, key: NodeKey, *, at: str, actor: str) -> chain.LogState:
-    """A new origin of the same node; its first entry names the log `before` it, with its size and root.
+    """Start a new origin for the same node. Its first entry records the origin, size and root of `before`.
 
-    Where the key of that log is here, its last entries are sealed first: nobody signs for them afterwards.
+    If `key` is the old log's signing key, the old log gets a final checkpoint first, since none is signed later.
     """
     if before is not None and key.vkey(before.origin) == before.vkey:
         seal(tx, before, key)
@@ -32,18 +32,18 @@ def begin_origin(tx: Tx, before: chain.LogState | None, key: NodeKey, *, at: str
 
 
 def seal_if_due(tx: Tx, state: chain.LogState, key: NodeKey, *, leaves: int, seconds: int) -> None:
-    """Sign a checkpoint when `leaves` were appended or `seconds` went by (ledger time) since the last one."""
+    """Sign a checkpoint if `leaves` entries were appended, or `seconds` of ledger time passed, since the last one."""
     if is_due(state.ts, state.size, state.sealed_at, state.sealed_size, leaves=leaves, seconds=seconds):
         seal(tx, state, key)
 
 
 def is_due(ts: str, size: int, sealed_at: str | None, sealed_size: int, *, leaves: int, seconds: int) -> bool:
-    """Whether a log of `size` entries, the last of which is of `ts`, is to be sealed again.
+    """Check whether a log of `size` entries, whose last entry has the time `ts`, needs a new checkpoint.
 
-    Raises Corrupt where the last seal bears what is no time.
+    Raises Corrupt if `sealed_at` is not a valid time.
     """
     if sealed_at is not None and not times.is_stored(sealed_at):
-        raise Corrupt(f"the last checkpoint is of {sealed_at[:40]!r}, which is no time", chain.EDITED)
+        raise Corrupt(f"the last checkpoint has an invalid time: {sealed_at[:40]!r}", chain.EDITED)
     if size == sealed_size:
         return False
     if sealed_at is None or size - sealed_size >= leaves:
@@ -52,9 +52,9 @@ def is_due(ts: str, size: int, sealed_at: str | None, sealed_size: int, *, leave
 
 
 def seal(tx: Tx, state: chain.LogState, key: NodeKey) -> str:
-    """The signed checkpoint of the log as it stands; the last one again if nothing was appended since.
+    """Sign a checkpoint of the current log, or return the last one if nothing was appended since.
 
-    Raises Corrupt for a log that has lost entries, or has others: the node would contradict itself.
+    Raises Corrupt if signed entries were lost or changed, because a new checkpoint would contradict the old one.
     """
     if (note := find_current_note(chain.open_log(tx, state.id), state.size, state.sealed_size)) is not None:
         return note
@@ -80,7 +80,7 @@ def check_not_truncated(layout: LogLayout, size: int, sealed_size: int) -> None:
     """Raise Corrupt if a log has lost entries of its last checkpoint. Appending to it would fork it."""
     if size < sealed_size:
         raise layout.build_corruption_error(
-            f"the {layout.title} has {size} entries, and its last checkpoint was signed over {sealed_size}"
+            f"the {layout.title} has only {size} entries, but its last checkpoint covers {sealed_size}"
         )
 
 
@@ -97,10 +97,10 @@ def find_current_note(log: StoredLog, size: int, sealed_size: int) -> str | None
         if log.compute_root(signed_size) == signed_root:
             return note if signed_size == size else None
     raise log.layout.build_corruption_error(
-        f"the {log.layout.title} has another root than was signed over its first {signed_size} entries"
+        f"the first {signed_size} entries of the {log.layout.title} do not match the signed root"
     )
 
 
 def size_of(note: str) -> int:
-    """How many entries a checkpoint of our own covers."""
+    """Return the number of entries that a checkpoint covers, without verifying its signature."""
     return parse(note)[0].size

@@ -1,4 +1,4 @@
-"""The only bytes that are hashed: the leaves of the transactions log (RFC 8785) and the digests of facts."""
+"""The canonical encodings that are hashed: leaves of the transactions log (RFC 8785) and digests of facts."""
 
 import hashlib
 import hmac
@@ -20,14 +20,14 @@ _INTEGER_MAX = limits.SEQ_MAX
 _HASH = re.compile("[0-9a-f]{64}")
 _FORBIDDEN = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
-# The C escaper writes what RFC 8785 asks for: it escapes quote, backslash and U+0000 to U+001F, nothing else.
+# The json module's C escaper matches RFC 8785: it escapes only quotes, backslashes and U+0000 to U+001F.
 _text = encode_basestring
 
-_hint = "take the line as it was exported"
+_hint = "use the line exactly as it was exported"
 
 
 class Leaf(TypedDict):
-    """The fields of a leaf, in the order of their bytes."""
+    """The fields of a leaf, in the order in which they are encoded."""
 
     actor: str
     batch: int
@@ -78,7 +78,7 @@ def leaf(
     ts: str,
     v: int = VERSION,
 ) -> bytes:
-    """The bytes of a leaf to append. Raises Invalid for what is outside the restricted profile."""
+    """Validate and encode a leaf to append. Raises Invalid for a value that the leaf format does not allow."""
     for name, number in (("batch", batch), ("batch_n", batch_n), ("idx", idx), ("v", v)):
         _check_integer(name, number)
     for name, text in (("actor", actor), ("kind", kind), ("prev", prev), ("ts", ts)):
@@ -87,19 +87,19 @@ def leaf(
     for name, optional in nullable.items():
         if optional is not None:
             check_text(name, optional)
-    _check_place(idx, kind, v)
+    _check_version_and_kind(idx, kind, v)
     if not batch <= idx < batch + batch_n:
         raise Invalid(f"leaf {idx} is outside its batch", f"the batch has {batch_n} leaves from {batch}")
     _check_link(prev, ts)
     encoded = encode((actor, batch, batch_n, digest, idx, kind, parent, prev, project, rev, subject, ts, v))
     if len(encoded) > limits.BUNDLE_LINE_BYTES_MAX:
-        fits = f"at most {limits.BUNDLE_LINE_BYTES_MAX} fit a line (BUNDLE_LINE_BYTES_MAX)"
-        raise TooLarge(f"leaf {idx} takes {len(encoded)} bytes", fits)
+        hint = f"the limit is {limits.BUNDLE_LINE_BYTES_MAX} (BUNDLE_LINE_BYTES_MAX)"
+        raise TooLarge(f"leaf {idx} is too large: {len(encoded)} bytes", hint)
     return encoded
 
 
 def encode(row: Row) -> bytes:
-    """The bytes of a stored leaf, without checks: a changed column gives other bytes, and so another hash."""
+    """Encode a stored leaf without validation. A tampered column shows up as a different hash."""
     actor, batch, batch_n, digest, idx, kind, parent, prev, project, rev, subject, ts, v = row
     return (
         f'{{"actor":{_text(actor)},"batch":{batch},"batch_n":{batch_n}'
@@ -112,29 +112,29 @@ def encode(row: Row) -> bytes:
 
 
 def parse_leaf(line: bytes) -> Leaf:
-    """The fields of a leaf. Raises Invalid for a line that is not exactly what `leaf` writes for them."""
+    """Parse a leaf. Raises Invalid unless `encode_new_leaf` would produce exactly the same line."""
     if len(line) > limits.BUNDLE_LINE_BYTES_MAX:
-        raise Invalid(f"a leaf of {len(line)} bytes", f"at most {limits.BUNDLE_LINE_BYTES_MAX} fit a line")
+        raise Invalid(f"the leaf is too large: {len(line)} bytes", f"the limit is {limits.BUNDLE_LINE_BYTES_MAX}")
     try:
         fields: Leaf = json.loads(line.decode())
     except (ValueError, RecursionError):
-        raise Invalid("a leaf that is not JSON", _hint) from None
+        raise Invalid("the leaf is not valid JSON", _hint) from None
     if not isinstance(fields, dict) or fields.keys() != Leaf.__annotations__.keys():
-        raise Invalid("a leaf without exactly the fields of a leaf", _hint)
+        raise Invalid("the leaf has missing or unknown fields", _hint)
     if leaf(**fields) != line:
-        raise Invalid("a leaf that is not in canonical form", _hint)
+        raise Invalid("the leaf is not in canonical form", _hint)
     return fields
 
 
 def origin_link(origin: str) -> str:
-    """What the first leaf of a log has as `prev`: the hash of the log's origin."""
+    """Return the `prev` of a log's first leaf, which is the hash of the log's origin."""
     return hashlib.sha256(origin.encode()).hexdigest()
 
 
 def fact_digest(salt: bytes, fields: Collection[Any]) -> bytes:
-    """HMAC-SHA-256 over the FACT_FIELDS as they are stored, each with its length: no two facts share a digest."""
+    """Return the HMAC-SHA-256 of the stored FACT_FIELDS. Length prefixes make the encoding unambiguous."""
     if len(fields) != len(FACT_FIELDS):
-        raise Invalid(f"{len(fields)} fields in a fact", f"give {', '.join(FACT_FIELDS)}")
+        raise Invalid(f"wrong number of fact fields: {len(fields)}", f"pass {', '.join(FACT_FIELDS)}")
     parts = [FACT_PREFIX]
     for field in fields:
         if field is None:
@@ -144,37 +144,37 @@ def fact_digest(salt: bytes, fields: Collection[Any]) -> bytes:
             stored = str(field).encode()
         except UnicodeEncodeError:
             name = list(FACT_FIELDS)[len(parts) - 1]
-            raise Invalid(f"a lone surrogate in {name}", "give text that UTF-8 can hold") from None
+            raise Invalid(f"{name} contains a lone surrogate", "pass text that is valid UTF-8") from None
         parts.append(len(stored).to_bytes(8) + stored)
     return hmac.digest(salt, b"".join(parts), "sha256")
 
 
 def _check_integer(name: str, number: object) -> None:
     if type(number) is not int or not 0 <= number <= _INTEGER_MAX:
-        raise Invalid(f"{name} is {ascii(number)[:40]}", "give an integer from 0 to 2^53 - 1")
+        raise Invalid(f"invalid {name}: {ascii(number)[:40]}", "pass an integer from 0 to 2^53 - 1")
 
 
 def check_text(name: str, text: object) -> None:
-    """Raise Invalid for what a leaf may not hold: control characters and lone surrogates."""
+    """Raise Invalid if the text contains control characters or lone surrogates, which a leaf cannot hold."""
     if not isinstance(text, str):
-        raise Invalid(f"{name} is {ascii(text)[:40]}", "give text")
-    found = None if text.isprintable() else _FORBIDDEN.search(text)
-    if found is not None:
-        raise Invalid(f"U+{ord(found[0]):04X} in {name}", "give text without control characters and lone surrogates")
+        raise Invalid(f"invalid {name}: {ascii(text)[:40]}", "pass a string")
+    forbidden = None if text.isprintable() else _FORBIDDEN.search(text)
+    if forbidden is not None:
+        raise Invalid(f"{name} contains the character U+{ord(forbidden[0]):04X}", "remove control characters and lone surrogates")
 
 
-def _check_place(idx: int, kind: str, v: int) -> None:
+def _check_version_and_kind(idx: int, kind: str, v: int) -> None:
     if v != VERSION:
-        raise Invalid(f"version {v} of a leaf", f"this program knows version {VERSION}")
+        raise Invalid(f"unsupported leaf version {v}", f"this release supports version {VERSION}")
     if kind not in KINDS:
-        raise Invalid(f"{kind[:40]!r} is no kind of leaf", f"known: {', '.join(sorted(KINDS))}")
+        raise Invalid(f"unknown leaf kind {kind[:40]!r}", f"known: {', '.join(sorted(KINDS))}")
     if (idx == 0) != (kind == "origin"):
-        raise Invalid(f"leaf {idx} of kind {kind}", "a log begins with its origin, and has one")
+        raise Invalid(f"leaf {idx} cannot be of kind {kind}", "the first leaf, and no other, must be of kind origin")
 
 
 def _check_link(prev: str, ts: str) -> None:
     if _HASH.fullmatch(prev) is None:
-        raise Invalid(f"prev is {prev[:70]!r}", "give 64 lower case hex digits")
+        raise Invalid(f"invalid prev: {prev[:70]!r}", "pass 64 lowercase hex digits")
     stored = times.canonical(ts)
     if stored != ts:
-        raise Invalid(f"{ts[:40]!r} is not a stored time", f"its stored form is {stored}")
+        raise Invalid(f"the time {ts[:40]!r} is not in canonical form", f"write it as {stored}")

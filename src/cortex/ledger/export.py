@@ -1,4 +1,4 @@
-"""The bundle that an outsider checks: entries verbatim, checkpoints, a page that says what it is."""
+"""The export bundle that third parties verify: the exact entries, the checkpoints and a README."""
 
 import csv
 import hashlib
@@ -37,11 +37,11 @@ log's owner gave you by another way than this bundle. No text of any fact is in 
 
 
 def format_of(target: Path) -> Format:
-    """The format that a path's ending means; a folder without one."""
+    """Return the format that the path's extension implies. A path without an extension is a folder."""
     endings: dict[str, Format] = {"": "directory", ".zip": "zip", ".json": "json", ".csv": "csv"}
     if target.suffix.lower() not in endings:
         raise Invalid(
-            f"{target.suffix} is no format of an export", "end in .zip, .json, .csv or nothing, or give --format"
+            f"unknown export format {target.suffix}", "use .zip, .json, .csv or no extension, or pass --format"
         )
     return endings[target.suffix.lower()]
 
@@ -81,22 +81,22 @@ def build_bundle(tx: Tx, state: chain.LogState, progress: Progress) -> Bundle:
     return Bundle(log, log.list_notes(), chain.LEAF_COLUMNS, chain.encode_row, _COLUMNS, progress)
 
 
-def write(found: Bundle, target: Path, form: Format) -> None:
-    """Write a log to `target`, whole or not at all.
+def write(bundle: Bundle, target: Path, form: Format) -> None:
+    """Write a bundle to `target` atomically.
 
-    Raises Conflict where `target` exists, Unavailable where it cannot be written.
+    Raises Conflict if `target` exists, and Unavailable if it cannot be written.
     """
     if form == "directory":
-        _write_directory(target, found)
+        _write_directory(target, bundle)
         return
     with files.new_file(target) as file:
-        _WRITERS[form](file, found)
+        _WRITERS[form](file, bundle)
 
 
 def digest(target: Path, form: Format) -> bytes:
-    """SHA-256 of what was written: of the file, or of a folder's leaves.jsonl with checkpoints.jsonl behind it.
+    """Return the SHA-256 of an export. For a folder, hash leaves.jsonl followed by checkpoints.jsonl.
 
-    Raises Unavailable where it cannot be read.
+    Raises Unavailable if the export cannot be read.
     """
     parts = [target / "leaves.jsonl", target / "checkpoints.jsonl"] if form == "directory" else [target]
     hashed = hashlib.sha256()
@@ -106,47 +106,47 @@ def digest(target: Path, form: Format) -> bytes:
                 while block := file.read(_BLOCK_BYTES):
                     hashed.update(block)
     except OSError as error:
-        raise Unavailable(f"{part} cannot be read ({error.strerror})", "export again, to another place") from None
+        raise Unavailable(f"cannot read {part}: {error.strerror}", "export again to another location") from None
     return hashed.digest()
 
 
-def _note_lines(notes: list[Any]) -> Iterator[bytes]:
+def _encode_notes(notes: list[Any]) -> Iterator[bytes]:
     for note in notes:
         yield json.dumps({"note": note}, ensure_ascii=False).encode() + b"\n"
 
 
-def _write_directory(target: Path, found: Bundle) -> None:
+def _write_directory(target: Path, bundle: Bundle) -> None:
     with files.new_folder(target) as folder:
         files.write_whole(folder / "README.md", _README.encode())
         with files.new_file(folder / "checkpoints.jsonl") as file:
-            file.writelines(_note_lines(found.notes))
+            file.writelines(_encode_notes(bundle.notes))
         with files.new_file(folder / "leaves.jsonl") as file:
-            file.writelines(leaf + b"\n" for leaf in found.read_leaves())
+            file.writelines(leaf + b"\n" for leaf in bundle.read_leaves())
 
 
-def _write_zip(file: BinaryIO, found: Bundle) -> None:
+def _write_zip(file: BinaryIO, bundle: Bundle) -> None:
     with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("README.md", _README)
-        archive.writestr("checkpoints.jsonl", b"".join(_note_lines(found.notes)))
+        archive.writestr("checkpoints.jsonl", b"".join(_encode_notes(bundle.notes)))
         with archive.open("leaves.jsonl", "w", force_zip64=True) as entry:
-            for leaf in found.read_leaves():
+            for leaf in bundle.read_leaves():
                 entry.write(leaf + b"\n")
 
 
-def _write_json(file: BinaryIO, found: Bundle) -> None:
-    file.write(f'{{"format":"cortex-ledger/v1","log":"{found.log.layout.name}","leaves":['.encode())
-    lines = (json.dumps(leaf.decode(), ensure_ascii=False).encode() for leaf in found.read_leaves())
+def _write_json(file: BinaryIO, bundle: Bundle) -> None:
+    file.write(f'{{"format":"cortex-ledger/v1","log":"{bundle.log.layout.name}","leaves":['.encode())
+    lines = (json.dumps(leaf.decode(), ensure_ascii=False).encode() for leaf in bundle.read_leaves())
     file.writelines((b",\n" if number else b"\n") + line for number, line in enumerate(lines))
-    file.write(b'\n],"checkpoints":' + json.dumps(found.notes, ensure_ascii=False).encode() + b"}\n")
+    file.write(b'\n],"checkpoints":' + json.dumps(bundle.notes, ensure_ascii=False).encode() + b"}\n")
 
 
-def _write_csv(file: BinaryIO, found: Bundle) -> None:
+def _write_csv(file: BinaryIO, bundle: Bundle) -> None:
     text = io.TextIOWrapper(file, encoding="utf-8", newline="")
     writer = csv.writer(text)
-    writer.writerow(["idx", *found.csv_columns.split(", ")])
-    layout = found.log.layout
-    for row in found.read_rows(f"{layout.position_column} - {layout.first_position}, {found.csv_columns}"):
-        writer.writerow([_cell(value) for value in row])
+    writer.writerow(["idx", *bundle.csv_columns.split(", ")])
+    layout = bundle.log.layout
+    for row in bundle.read_rows(f"{layout.position_column} - {layout.first_position}, {bundle.csv_columns}"):
+        writer.writerow([_format_cell(value) for value in row])
     text.flush()
     text.detach()
 
@@ -158,8 +158,8 @@ _WRITERS: dict[Format, Callable[[BinaryIO, Bundle], None]] = {
 }
 
 
-def _cell(value: object) -> object:
-    """A value that a spreadsheet takes for data: text that begins like a formula is quoted."""
+def _format_cell(value: object) -> object:
+    """Format a CSV value, quoting any text that a spreadsheet would run as a formula."""
     if isinstance(value, bytes):
         return value.hex()
     if isinstance(value, str) and value[:1] in {"=", "+", "-", "@", "\t"}:

@@ -1,11 +1,11 @@
-"""What a fact says: its fields, declared once. Imports nothing, since every start of a process reads it."""
+"""The single declaration of a fact's fields. It imports nothing from Cortex, since every process loads it at start."""
 
 from typing import Final, Literal
 
 Holds = Literal["text", "line", "json", "word", "time", "number"]
 
-# What each field holds. Columns, rows, digests, imports and views are made from this. The fields stand in the order in
-# which a digest binds them: a new one comes last, and needs a new prefix.
+# The value type of each field. Columns, rows, digests, imports and views are generated from this table. Digests hash
+# the fields in this order, so a new field must come last and needs a new FACT_PREFIX.
 FACT_FIELDS: Final[dict[str, Holds]] = {
     "content": "text",
     "type": "line",
@@ -19,10 +19,9 @@ FACT_FIELDS: Final[dict[str, Holds]] = {
     "thread": "line",
     "seq": "number",
 }
-# What the digest of exactly these fields begins with.
+# The prefix of the digest input for exactly this set of fields.
 FACT_PREFIX = b"cortex-fact/v1\n"
 
 
-def fields_with(*held: Holds) -> tuple[str, ...]:
-    """The FACT_FIELDS that hold one of these."""
-    return tuple(name for name, holds in FACT_FIELDS.items() if holds in held)
+def fields_with(*value_types: Holds) -> tuple[str, ...]:
+    return tuple(name for name, holds in FACT_FIELDS.items() if holds in value_types)

@@ -1,4 +1,4 @@
-"""What a verification can find, and the report of one."""
+"""The finding codes and the report of a verification."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -54,7 +54,8 @@ EXTERNAL_CODES = {
     "UNCHECKED": "alerts and the verification history: receipts or a witness could not be read",
 }
 
-# What a pass raises over content that none of its checks foresaw, and what says something of the machine alone.
+# UNFORESEEN errors come from malformed content that no check anticipated, and become findings. PASSING errors come from
+# the machine (locks, disk, memory), say nothing about the log, and are re-raised.
 UNFORESEEN = (
     TypeError, ValueError, ArithmeticError, AssertionError, LookupError, AttributeError, RecursionError,
     MsgspecError, CryptoError, CortexError, apsw.Error,
@@ -66,7 +67,7 @@ PASSING = (
 
 
 class Finding(Struct, frozen=True, kw_only=True):
-    """One thing that is wrong: a stable code, where, and what was found."""
+    """One problem that a verification found: a stable code, its location and a description."""
 
     code: str
     origin: str | None
@@ -75,9 +76,9 @@ class Finding(Struct, frozen=True, kw_only=True):
 
 
 class Findings:
-    """Findings as they come, up to FINDINGS_PER_CODE_MAX of each code, so that none hides another.
+    """A collector of up to FINDINGS_PER_CODE_MAX findings per code, so that one code cannot crowd out the others.
 
-    `more` counts the rest.
+    `more` counts the findings that were dropped.
     """
 
     def __init__(self) -> None:
@@ -94,7 +95,7 @@ class Findings:
         self.list.append(Finding(code=code, origin=origin, entry=entry, what=what))
 
     def take(self, others: "Findings") -> None:
-        """Add what was found apart."""
+        """Add the findings of another collector."""
         for finding in others.list:
             self.add(finding.code, finding.what, origin=finding.origin, entry=finding.entry)
         self.more += others.more
@@ -102,22 +103,22 @@ class Findings:
 
 @contextmanager
 def unforeseen(findings: Findings, what: str, code: str = "LEAF_FORM", *, origin: str | None = None) -> Iterator[None]:
-    """Make a finding of what ends a pass early: what was never foreseen was not written by us.
+    """Turn an unexpected exception in a verification pass into a finding.
 
-    Whoever edits a file must not be able to end its verification without a word.
+    Otherwise an attacker could edit the database so that verification crashes instead of reporting the tampering.
     """
     try:
         yield
     except PASSING:
         raise
     except UNFORESEEN as error:
-        said = error.message if isinstance(error, CortexError) else str(error)
-        told = ascii(f"{type(error).__name__}: {said}"[: limits.FINDING_SAID_CHARS])[1:-1]
-        findings.add(code, f"{what} could not be gone through to the end ({told})", origin=origin)
+        message = error.message if isinstance(error, CortexError) else str(error)
+        excerpt = ascii(f"{type(error).__name__}: {message}"[: limits.FINDING_SAID_CHARS])[1:-1]
+        findings.add(code, f"{what} could not be checked completely ({excerpt})", origin=origin)
 
 
 class LogChecked(Struct, frozen=True, kw_only=True):
-    """What was checked of one log."""
+    """A summary of what was checked in one log."""
 
     origin: str
     active: bool
@@ -125,12 +126,12 @@ class LogChecked(Struct, frozen=True, kw_only=True):
     root: str
     checked_from: int
     checkpoints: int
-    signatures: Annotated[str, Meta(description="Whose key the checkpoints were checked against.")]
-    memory: Annotated[str, Meta(description="What was remembered outside the file, and used.")]
+    signatures: Annotated[str, Meta(description="The key that the checkpoints were checked against.")]
+    memory: Annotated[str, Meta(description="The earlier verification, saved outside the database, that was compared.")]
 
 
 class Verification(Struct, frozen=True, kw_only=True):
-    """The report of a verification. `ok` is true when nothing was found; it claims no more than what was checked."""
+    """The report of a verification. `ok` is true if the checks that ran found no problem."""
 
     ok: bool
     findings: list[Finding]
@@ -140,13 +141,15 @@ class Verification(Struct, frozen=True, kw_only=True):
     entries: int
     revisions: int
     erased: int
-    not_remembered: Annotated[str | None, Meta(description="Why this could not be remembered outside the file.")]
-    outside: Annotated[list[str], Meta(description="What witnesses hold of the logs, and how it compares.")] = []
-    unchecked: Annotated[list[str], Meta(description="What others keep of the logs that could not be read.")] = []
+    not_remembered: Annotated[str | None, Meta(description="Why the result could not be saved outside the database.")]
+    outside: Annotated[
+        list[str], Meta(description="The witnesses' checkpoints, and how they compare with the logs.")
+    ] = []
+    unchecked: Annotated[list[str], Meta(description="The witnesses and receipts that could not be read.")] = []
 
     @property
     def exit_code(self) -> int:
-        """0 valid, 1 tampered, 3 where there was no ledger to check, or a witness could not be read."""
+        """0 if valid, 1 if tampered with, 3 if there was no ledger to check or a witness could not be read."""
         if not self.ok:
             return 1
         return 3 if not self.logs or self.unchecked else 0

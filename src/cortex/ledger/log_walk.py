@@ -32,9 +32,9 @@ class LogWalk:
     def follow_link(self, idx: int, prev: bytes, stored_hash: bytes, ts: str) -> None:
         """Check that an entry follows the previous one. Links use stored hashes, so one edit is one finding."""
         if prev != self.head:
-            self.report("CHAIN_LINK", "it does not follow the entry before", idx)
+            self.report("CHAIN_LINK", "the entry does not link to the previous entry", idx)
         if ts < self.ts:
-            self.report("TIME_ORDER", f"{ts} comes after {self.ts}", idx)
+            self.report("TIME_ORDER", f"the entry's time {ts} is earlier than the previous entry's time {self.ts}", idx)
         self.head, self.ts, self.next = stored_hash, ts, idx + 1
 
     def add_leaf(self, leaf_hash: bytes) -> None:
@@ -64,7 +64,7 @@ class LogWalk:
         count = self.log.count_stored_nodes()
         expected = sum(self.size >> level for level in range(limits.NODE_LEVEL_MIN, self.size.bit_length()))
         if count != expected:
-            self.report("TREE_NODE", f"{count} stored nodes where there should be {expected}")
+            self.report("TREE_NODE", f"the tree has {count} stored nodes, expected {expected}")
 
     def save_position(self) -> VerifiedLog:
         """Return the state from which a later verification can resume. The caller sets `verified_at`."""
@@ -80,4 +80,4 @@ class LogWalk:
 
     def _check_node(self, level: int, index: int, node: bytes) -> None:
         if self.log.find_stored_node(level, index) != node:
-            self.report("TREE_NODE", f"node {index} of level {level} differs", self.size)
+            self.report("TREE_NODE", f"stored node {index} of level {level} does not match the entries", self.size)

@@ -1,30 +1,30 @@
-"""The names by which marks (`memory/marks.py`) are known in a ledger and in an export."""
+"""The identifiers of marks (`memory/marks.py`) in the ledger and in exports."""
 
 import hashlib
 
 ENTRY_KIND = "import"
-# How the subject of a mark begins. The id of a real import is a UUIDv7, which begins with a time instead.
+# The prefix of a mark's subject. It cannot collide with a real import id, a UUIDv7 that starts with a time.
 PREFIX = "fffffc"
 PIN = f"{PREFIX}01"
 # The marks of the review queue (`memory/review/DESIGN.md`).
 DECISION, PROPOSAL, UNDO_STEP = f"{PREFIX}02", f"{PREFIX}03", f"{PREFIX}04"
-# The key of `meta` by which an export says that a fact is pinned. In a stored fact it means nothing.
+# The `meta` key that marks a fact as pinned in an export. It has no effect in a stored fact.
 PIN_EXPORT_KEY = "cortex.pinned"
-# The same for the review's decisions about a fact (`carried_decisions.py`).
+# The `meta` key for a fact's review decisions in an export (`carried_decisions.py`).
 REVIEW_EXPORT_KEY = "cortex.review"
 
 ENDING_DIGITS = 12
-# The topics of decisions. That of a dismissed link is the ending of the earlier fact's id, on the later fact.
+# The topics of decisions. A dismissed link is marked on the later fact, with the earlier fact's id suffix as topic.
 REVIEWED, KEPT_REPEAT = f"{1:012x}", f"{2:012x}"
 
 
 def stamp_revision(salt: bytes, valid_until: str | None) -> int:
-    """The value of REVIEWED. It survives an undo and renumbering by sync, and says nothing about the text."""
+    """Return the value of a REVIEWED mark. It survives undo and renumbering by sync, and does not reveal the text."""
     return int.from_bytes(hashlib.sha256(b"cortex-review/v1" + salt + (valid_until or "").encode()).digest()[:6]) | 1
 
 
 def select_marked_sql(mark: str, counts: str = "1") -> str:
-    """SQL: a query for the ids of the facts that have a mark. `counts` is a condition on its entries (aliased `m`)."""
+    """Return a query for the ids of the facts that have a mark. `counts` is an SQL filter on entries (alias `m`)."""
     return (
         "SELECT lower(hex(substr(max(m.digest), 1, 4))) || substr(m.subject, 9) FROM transactions AS m"
         f" WHERE {is_of_kind_sql(mark)} AND {counts} GROUP BY m.subject HAVING substr(max(m.digest), 25) > zeroblob(8)"
@@ -32,5 +32,5 @@ def select_marked_sql(mark: str, counts: str = "1") -> str:
 
 
 def is_of_kind_sql(mark: str) -> str:
-    """SQL: whether an entry (aliased `m`) is such a mark. It is a range of the index on subjects."""
+    """Return an SQL condition that matches the entries (alias `m`) of this mark, as a range of the subject index."""
     return f"m.subject > '{mark}' AND m.subject < '{mark}.' AND m.kind = '{ENTRY_KIND}'"

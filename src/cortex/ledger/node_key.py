@@ -1,7 +1,7 @@
-"""Signing keys: 32 random bytes in a file of mode 0600 beside the database, made on first use.
+"""Signing keys: 32 random bytes in a file of mode 0600 next to the database, created on first use.
 
-The node's key is deliberately not in the database: a copy of the file alone cannot sign as the original, and goes on as
-a new origin that names where it came from.
+The node's key is deliberately not in the database. A copy of the database therefore cannot sign as the original, and
+continues under a new origin that records where it came from.
 """
 
 import base64
@@ -13,7 +13,7 @@ from cortex.base.system.files import read_start, replace_whole, stat_or_none, wr
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.checkpoint import SEED_BYTES, Signer
 
-# The seed of a node's or a witness's key, in base64 behind one word.
+# A seed file holds a one-word marker and a base64 seed.
 SEED_FILE_BYTES_MAX = 256
 
 _VOTES_ORIGIN = "cortex/votes/"
@@ -21,7 +21,7 @@ _VOTES_ORIGIN = "cortex/votes/"
 
 @dataclass(frozen=True, slots=True)
 class SeedFile:
-    """The seed in the file `path`. `mark` is the file's first word; the hints are for those who find it unusable."""
+    """A file that holds a key's seed. `mark` is its first word, and `what` and the hints appear in errors."""
 
     path: Path
     mark: str
@@ -30,25 +30,26 @@ class SeedFile:
     unwritable_hint: str
 
     def exists(self) -> bool:
-        """Whether there is a key yet. Raises Unavailable where that cannot be seen."""
+        """Check whether the key exists. Raises Unavailable if the path cannot be inspected."""
         return stat_or_none(self.path) is not None
 
     def load_or_make(self) -> bytes:
-        """The seed, made first if there is none: of two processes, one makes it and both use it."""
+        """Return the seed, creating it if necessary. If two processes race, both use the seed of the winner."""
         try:
             return self._load()
         except FileNotFoundError:
-            self._make()
+            self._create()
         except OSError as error:
-            raise Unavailable(f"the key {self.path} cannot be read ({error.strerror})", "check who owns it") from None
+            raise Unavailable(
+                f"cannot read the key {self.path}: {error.strerror}", "check the file's owner and permissions"
+            ) from None
         return self._load()
 
     def replace(self, seed: bytes) -> None:
-        """Write `seed` in place of what the file holds."""
         try:
             replace_whole(self.path, self._encode(seed))
         except OSError as error:
-            raise Unavailable(f"{self.path} cannot be written ({error.strerror})", self.unwritable_hint) from None
+            raise Unavailable(f"cannot write {self.path}: {error.strerror}", self.unwritable_hint) from None
 
     def _encode(self, seed: bytes) -> bytes:
         return f"{self.mark} {base64.b64encode(seed).decode()}\n".encode()
@@ -60,25 +61,26 @@ class SeedFile:
         except ValueError:
             seed = b""
         if not text.startswith(f"{self.mark} ") or len(seed) != SEED_BYTES:
-            raise Unavailable(f"{self.path} is not a {self.what}", self.damaged_hint)
+            raise Unavailable(f"{self.path} is not a valid {self.what}", self.damaged_hint)
         return seed
 
-    def _make(self) -> None:
-        """Write a new key, whole or not at all."""
+    def _create(self) -> None:
+        """Write a new key atomically."""
         try:
             write_whole(self.path, self._encode(os.urandom(SEED_BYTES)))
         except Conflict:
             pass
         except Unavailable as error:
             raise Unavailable(
-                f"the signing key {self.path} cannot be made: {error.message}", self.unwritable_hint
+                f"cannot create the signing key {self.path}: {error.message}", self.unwritable_hint
             ) from None
 
 
 class NodeKey:
-    """The key in the file `path`: read when first needed, made when it is not there.
+    """The node's signing key in the file `path`, which is read or created on first use.
 
-    Members of a cluster have two more files beside it, the same on all: the votes log's key and the cluster's secret.
+    Cluster members have two more files next to it, identical on all members: the signing key of the votes log and the
+    cluster's secret.
     """
 
     def __init__(self, path: Path) -> None:
@@ -87,26 +89,25 @@ class NodeKey:
             path,
             "cortex-node-key/v1",
             "node key",
-            "put the right file back, or move it away: Cortex then goes on under a new key and origin",
-            "make its folder writable, or set node_key to another place",
+            "restore the correct file, or remove it to make Cortex continue under a new key and origin",
+            "make its folder writable, or set node_key to another path",
         )
         hints = ("copy it from another member of the cluster", self._file.unwritable_hint)
-        self.votes_file = SeedFile(Path(f"{path}.votes"), "cortex-votes-key/v1", "key of a votes log", *hints)
-        self.secret_file = SeedFile(Path(f"{path}.cluster"), "cortex-cluster-secret/v1", "cluster's secret", *hints)
+        self.votes_file = SeedFile(Path(f"{path}.votes"), "cortex-votes-key/v1", "votes log key", *hints)
+        self.secret_file = SeedFile(Path(f"{path}.cluster"), "cortex-cluster-secret/v1", "cluster secret", *hints)
         self._seed: bytes | None = None
         self._votes_seeds: dict[str, bytes] = {}
         self._vkeys: dict[str, str] = {}
 
     def exists(self) -> bool:
-        """Whether there is a key yet. Raises Unavailable where that cannot be seen."""
+        """Check whether the key exists. Raises Unavailable if the path cannot be inspected."""
         return self._file.exists()
 
     def signer(self, origin: str) -> Signer:
-        """Signs as `origin`, making the key first if need be."""
+        """Return the signer for `origin`, creating the key if necessary."""
         return Signer(origin, self.read_seed(origin))
 
     def read_seed(self, origin: str) -> bytes:
-        """The seed that signs as `origin`."""
         if self._seed is None:
             self._seed = self._file.load_or_make()
         if not origin.startswith(_VOTES_ORIGIN):
@@ -122,7 +123,7 @@ class NodeKey:
         self._vkeys.clear()
 
     def vkey(self, origin: str) -> str:
-        """The verifier key of `signer(origin)`, computed once."""
+        """Return the verifier key for `origin`. The result is cached."""
         if origin not in self._vkeys:
             self._vkeys[origin] = self.signer(origin).vkey
         return self._vkeys[origin]

@@ -1,4 +1,4 @@
-"""A leaf's place in a signed log as one text (C2SP tlog-proof): index, inclusion proof and checkpoint."""
+"""Inclusion proofs in the C2SP tlog-proof text format: a leaf's index, its Merkle path and a checkpoint."""
 
 import re
 from collections.abc import Iterable
@@ -20,12 +20,12 @@ _PROOF = re.compile(
 )
 _TEXT_CHARS_MAX = limits.NOTE_BYTES_MAX + 2 * PROOF_EXTRA_BYTES_MAX + 64 * limits.PROOF_HASHES_MAX
 
-_hint = "take the proof as the log gave it"
+_hint = "use the proof exactly as the log returned it"
 
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """The leaf's index, the hashes from its sibling up, the checkpoint's note. `extra` is not vouched for."""
+    """A leaf's index, the sibling hashes from the leaf up, and the checkpoint note. `extra` is not authenticated."""
 
     index: int
     hashes: tuple[bytes, ...]
@@ -35,7 +35,7 @@ class Proof:
 
 def encode(proof: Proof) -> str:
     extra = f"extra {checkpoints.encode_base64(proof.extra)}\n" if proof.extra else ""
-    hashes = "".join(f"{checkpoints.encode_base64(found)}\n" for found in proof.hashes)
+    hashes = "".join(f"{checkpoints.encode_base64(sibling)}\n" for sibling in proof.hashes)
     return f"{_HEADER}{extra}index {proof.index}\n{hashes}\n{proof.note}"
 
 
@@ -46,12 +46,12 @@ def prove_inclusion(log: StoredLog, index: int, note: str) -> str:
 
 
 def parse(text: str) -> Proof:
-    """The parts of a proof, not verified. Raises Corrupt unless `encode` would write the same text."""
+    """Parse a proof without verifying it. Raises Corrupt unless `encode` would produce the same text."""
     if len(text) > _TEXT_CHARS_MAX:
-        raise Corrupt(f"a proof of {len(text)} characters", f"at most {_TEXT_CHARS_MAX} are read")
+        raise Corrupt(f"the proof is too long: {len(text)} characters", f"the limit is {_TEXT_CHARS_MAX}")
     matched = _PROOF.fullmatch(text.removeprefix(_HEADER)) if text.startswith(_HEADER) else None
     if matched is None:
-        raise Corrupt("a text that is not a tlog-proof", f"its first line is {_HEADER.strip()}")
+        raise Corrupt("the text is not a valid tlog-proof", f"a proof starts with the line {_HEADER.strip()}")
     extra, index, hashes, note = matched.groups()
     checkpoints.parse(note)
     proof = Proof(
@@ -61,16 +61,16 @@ def parse(text: str) -> Proof:
         extra=checkpoints.decode_base64(extra) if extra else b"",
     )
     if proof.index > limits.SEQ_MAX or len(proof.hashes) > limits.PROOF_HASHES_MAX:
-        raise Corrupt(f"a proof of {len(proof.hashes)} hashes for leaf {proof.index}", _hint)
+        raise Corrupt(f"the proof exceeds the limits: {len(proof.hashes)} hashes for leaf {proof.index}", _hint)
     if len(proof.extra) > PROOF_EXTRA_BYTES_MAX:
-        raise Corrupt(f"{len(proof.extra)} extra bytes in a proof", f"at most {PROOF_EXTRA_BYTES_MAX} are read")
+        raise Corrupt(f"the proof has too much extra data: {len(proof.extra)} bytes", f"the limit is {PROOF_EXTRA_BYTES_MAX}")
     return proof
 
 
 def verify(
     text: str, leaf_hash: bytes, vkeys: Iterable[str], threshold: int = 1, origin: str | None = None
 ) -> tuple[int, Checkpoint]:
-    """The leaf's index and the checkpoint above it; raises Corrupt for a bad proof, signature or origin."""
+    """Return the leaf's index and its checkpoint. Raises Corrupt for a bad proof, signature or origin."""
     proof = parse(text)
     checkpoint = checkpoints.verify(proof.note, vkeys, threshold, origin)
     merkle.verify_inclusion(leaf_hash, proof.index, checkpoint.size, proof.hashes, checkpoint.root)

@@ -26,7 +26,10 @@ class LogLayout(Struct, frozen=True, kw_only=True):
 
     def build_corruption_error(self, message: str) -> Corrupt:
         """Return the error for a damaged log, with the commands that diagnose and repair it."""
-        hint = f"`cortex {self.command} verify` says what is missing; `cortex restore FROM` puts a backup in its place"
+        hint = (
+            f"run `cortex {self.command} verify` to see what is missing, then restore a backup with `cortex restore "
+            "FROM`"
+        )
         return Corrupt(message, hint)
 
 

@@ -1,6 +1,7 @@
-"""The integrity pass: every entry, link, batch, node, checkpoint and state row of a log, streamed in constant memory.
+"""The integrity pass, which streams a log's entries, links, batches, nodes, checkpoints and state in constant memory.
 
-Bytes are encoded anew from the columns; links are compared with stored hashes, so that one edited entry is one finding.
+Each leaf is re-encoded from its columns. Links are compared with the stored hashes, so that one edited entry produces
+one finding.
 """
 
 from collections.abc import Iterable, Iterator
@@ -25,9 +26,9 @@ class _Walk(LogWalk):
         super().__init__(chain.open_log(tx, state.id), state.origin, findings, resume)
         self.batch = (0, 0)
         self.batch_end = self.size
-        # Roots to compare on the way: tree size -> the source of the root, the root, and the time in its row.
+        # The roots to compare during the walk: tree size -> (source of the root, root, time in the checkpoint's row).
         self.expected: dict[int, list[tuple[str, bytes, str | None]]] = {}
-        # How many entries before the last one have the same time. None until that is known.
+        # The number of earlier entries that have the same time as the last entry, or None while it is unknown.
         self.clock: int | None = None
 
 
@@ -41,12 +42,12 @@ def check(
     incremental: bool,
     progress: Progress,
 ) -> tuple[LogChecked, VerifiedLog]:
-    """Check one log. With `incremental`, entries that `remembered` covers are taken as they were then.
+    """Check one log. With `incremental`, skip the entries that `remembered` covers.
 
-    `own_vkey` is the key this machine would sign the log with, None when it has no key. Returns what was checked, and
-    what is to be remembered if nothing was found.
+    `own_vkey` is the key that this machine would sign the log with, or None if it has no key. Return a summary of the
+    checks, and the state to save if there were no findings.
     """
-    # The index of the last entry is found at once; entries are only counted where all of them are read anyway.
+    # The last index is cheap to look up. Count the entries only if all of them will be read anyway.
     count = integer(tx, "SELECT coalesce(max(idx), -1) FROM transactions WHERE log = ?", (state.id,)) + 1
     resume = remembered if incremental and remembered is not None and remembered.size <= count else None
     if resume is None:
@@ -56,10 +57,10 @@ def check(
     signed = _check_checkpoints(tx, state, count, walk)
     if remembered is not None:
         _expect_remembered(remembered, count, walk)
-    _walk(tx, state, walk, progress)
+    _walk_entries(tx, state, walk, progress)
     if resume is None and count != walk.size:
-        told = f"{count} entries are held, {walk.size} of them have a place in the log"
-        walk.report("GAP", told)
+        message = f"the log has {count} rows, but only {walk.size} of them have a valid position"
+        walk.report("GAP", message)
     _check_first(tx, state, walk)
     _check_state(state, walk)
     checked = LogChecked(
@@ -76,7 +77,7 @@ def check(
 
 
 def unread_log(state: LogState) -> LogChecked:
-    """Of a log that could not be gone through."""
+    """Return the summary of a log that could not be checked."""
     return LogChecked(
         origin=state.origin, active=state.active, size=0, root="", checked_from=0, checkpoints=0, signatures="none",
         memory="none",
@@ -89,32 +90,32 @@ def describe_remembered(log: VerifiedLog | None) -> str:
 
 
 def key_used(own_vkey: str | None, vkey: str) -> str:
-    """Whose key the checkpoints were checked against, in words; a key that is not ours vouches for nothing."""
+    """Describe the key that checkpoints were checked against. A key that is not this node's proves nothing."""
     if own_vkey == vkey:
         return "this node's key"
     if own_vkey is None:
-        return "the key that the log itself names (origin not checked)"
-    return "the key that the log itself names, which is NOT this node's (origin not checked)"
+        return "the key named in the log itself (origin not checked)"
+    return "the key named in the log itself, which is NOT this node's (origin not checked)"
 
 
 def _expect_remembered(remembered: VerifiedLog, count: int, walk: _Walk) -> None:
     if remembered.size > count:
         walk.report(
             "ROLLBACK",
-            f"{count} entries are left of the {remembered.size} that were verified at {remembered.verified_at}",
+            f"the log has only {count} entries, but {remembered.size} were verified at {remembered.verified_at}",
         )
     elif remembered.size > walk.size:
-        told = f"remembered since {remembered.verified_at}"
-        walk.expected.setdefault(remembered.size, []).append((told, bytes.fromhex(remembered.root), None))
+        source = f"the verification at {remembered.verified_at}"
+        walk.expected.setdefault(remembered.size, []).append((source, bytes.fromhex(remembered.root), None))
 
 
 def _check_checkpoints(tx: Tx, state: LogState, count: int, walk: _Walk) -> int:
-    """Those of more entries than the walk begins with. Returns how many there are in all."""
-    seen, last_size, last_at = _covered(tx, state, walk.size)
+    """Check the checkpoints beyond the start of the walk. Return the total number of checkpoints."""
+    seen, last_size, last_at = _find_verified_checkpoint(tx, state, walk.size)
     rows: Iterable[Any] = tx.execute(
         "SELECT seq, tree_size, tree_root, note, created_at FROM ledger_checkpoint WHERE log = ? AND seq >= ?"
         " ORDER BY seq",
-        # From the beginning all are read, also what somebody numbered from below it.
+        # A full pass reads every row, including any that an attacker numbered below 1.
         (state.id, seen + 1 if walk.size else -(1 << 63)),
     )
     for seq, size, root, note, created_at in rows:
@@ -130,20 +131,20 @@ def _check_checkpoints(tx: Tx, state: LogState, count: int, walk: _Walk) -> int:
         at: str | None = created_at
         if (head.origin, head.size, head.root) != (state.origin, size, root):
             at = None
-            walk.report("CHECKPOINT_SIG", f"checkpoint {seq} says other than its row", size)
+            walk.report("CHECKPOINT_SIG", f"checkpoint {seq} does not match its database row", size)
         if head.size > count:
-            walk.report("TRUNCATED", f"checkpoint {seq} covers {head.size} entries, there are {count}")
+            walk.report("TRUNCATED", f"checkpoint {seq} covers {head.size} entries, but the log has only {count}")
         elif head.size > walk.size:
             walk.expected.setdefault(head.size, []).append((f"checkpoint {seq}", head.root, at))
     if (seen, last_size, last_at) != (state.checkpoints, state.sealed_size, state.sealed_at):
-        found = f"{seen} checkpoints up to {last_size} entries, the last of {last_at}"
-        told = f"{state.checkpoints} up to {state.sealed_size}, the last of {state.sealed_at}"
-        walk.report("CHECKPOINT_SEQ", f"there are {found}; the state row says {told}")
+        actual = f"{seen} checkpoints up to size {last_size}, the last at {last_at}"
+        recorded = f"{state.checkpoints} up to size {state.sealed_size}, the last at {state.sealed_at}"
+        walk.report("CHECKPOINT_SEQ", f"found {actual}, but the state row records {recorded}")
     return seen
 
 
-def _covered(tx: Tx, state: LogState, size: int) -> tuple[int, int, str | None]:
-    """Number, size and time of the last checkpoint of at most `size` entries, which were verified before."""
+def _find_verified_checkpoint(tx: Tx, state: LogState, size: int) -> tuple[int, int, str | None]:
+    """Return the number, size and time of the last checkpoint within the first `size` entries, already verified."""
     row: Any = tx.execute(
         "SELECT seq, tree_size, created_at FROM ledger_checkpoint WHERE log = ? AND tree_size <= ?"
         " ORDER BY seq DESC LIMIT 1",
@@ -152,26 +153,26 @@ def _covered(tx: Tx, state: LogState, size: int) -> tuple[int, int, str | None]:
     return (0, 0, None) if row is None or not size else tuple(row)
 
 
-def _walk(tx: Tx, state: LogState, walk: _Walk, progress: Progress) -> None:
+def _walk_entries(tx: Tx, state: LogState, walk: _Walk, progress: Progress) -> None:
     total = state.size - walk.size
     done = 0
-    for rows in _chunks(tx, state.id, walk.size):
+    for rows in _iter_chunks(tx, state.id, walk.size):
         for row in rows:
             _check_entry(walk, row)
         done += len(rows)
         progress(done, total, "entries")
     if walk.next != walk.batch_end:
-        walk.report("GAP", "the last batch is torn", walk.size)
+        walk.report("GAP", "the last batch is incomplete", walk.size)
 
 
-def _chunks(tx: Tx, log: int, start: int) -> Iterator[list[Any]]:
+def _iter_chunks(tx: Tx, log: int, start: int) -> Iterator[list[Any]]:
     last = start - 1
-    while rows := _rows(tx, log, last):
+    while rows := _read_chunk(tx, log, last):
         yield rows
         last = rows[-1][4]
 
 
-def _rows(tx: Tx, log: int, last: int) -> list[Any]:
+def _read_chunk(tx: Tx, log: int, last: int) -> list[Any]:
     return tx.execute(
         f"SELECT {chain.LEAF_COLUMNS}, hash FROM transactions WHERE log = ? AND idx > ? ORDER BY idx LIMIT ?",
         (log, last, limits.VERIFY_CHUNK_LEAVES),
@@ -182,16 +183,16 @@ def _check_entry(walk: _Walk, row: tuple[Any, ...]) -> None:
     _, batch, batch_n, _, idx, kind, _, prev, _, _, _, ts, v, stored = row
     if idx != walk.next:
         walk.report("GAP", f"entries {walk.next} to {idx - 1} are missing", walk.next)
-    if not _is_known(v, kind, idx, ts):
-        walk.report("LEAF_FORM", f"version {v} of kind {kind!r} at {ts!r}", idx)
+    if not _is_well_formed(v, kind, idx, ts):
+        walk.report("LEAF_FORM", f"invalid version, kind or time: version {v}, kind {kind!r}, time {ts!r}", idx)
     try:
         hashed = merkle.leaf_hash(chain.encode_row(row[:-1]))
     except Corrupt as error:
         walk.report("LEAF_FORM", error.message, idx)
         hashed = bytes(merkle.HASH_BYTES)
     if hashed != stored:
-        walk.report("LEAF_HASH", "its columns do not give its hash", idx)
-    walk.clock = _clock(walk, ts)
+        walk.report("LEAF_HASH", "the entry's contents do not match its hash", idx)
+    walk.clock = _advance_clock(walk, ts)
     walk.follow_link(idx, prev, stored, ts)
     _check_batch(walk, idx, (batch, batch_n))
     walk.add_leaf(hashed)
@@ -199,14 +200,17 @@ def _check_entry(walk: _Walk, row: tuple[Any, ...]) -> None:
         _check_expected_roots(walk)
 
 
-def _is_known(v: int, kind: str, idx: int, ts: str) -> bool:
-    """Whether there are entries of this version and kind at this place, and of such a time."""
+def _is_well_formed(v: int, kind: str, idx: int, ts: str) -> bool:
+    """Check whether the version and the time are valid, and the kind is allowed at this index."""
     known = v == encoding.VERSION and kind in encoding.KINDS and (kind == "origin") == (idx == 0)
     return known and times.is_stored(ts)
 
 
-def _clock(walk: _Walk, ts: str) -> int | None:
-    """The clock after an entry of this time. A log begins with a state row that bears the time of its first entry."""
+def _advance_clock(walk: _Walk, ts: str) -> int | None:
+    """Return the counter after an entry with this time.
+
+    Entry 0 counts as 1, because a log's initial state row already has the time of that entry.
+    """
     if ts != walk.ts:
         return 0 if walk.size else 1
     return None if walk.clock is None else walk.clock + 1
@@ -217,18 +221,20 @@ def _check_batch(walk: _Walk, idx: int, batch: tuple[int, int]) -> None:
     if idx >= walk.batch_end:
         walk.batch, walk.batch_end = batch, first + count
         if first != idx:
-            walk.report("GAP", f"the batch of {count} from {first} is torn", idx)
+            walk.report("GAP", f"the batch of {count} entries from index {first} is incomplete", idx)
     elif batch != walk.batch:
-        walk.report("GAP", "the batch before is torn", idx)
+        walk.report("GAP", "the previous batch is incomplete", idx)
         walk.batch, walk.batch_end = batch, first + count
 
 
 def _check_expected_roots(walk: _Walk) -> None:
     for source, root, created_at in walk.expected.pop(walk.size):
         if root != walk.root:
-            walk.report("HISTORY_REWRITTEN", f"another root was {source}", walk.size)
+            walk.report("HISTORY_REWRITTEN", f"the entries do not match the root of {source}", walk.size)
         elif created_at is not None and created_at != walk.ts:
-            walk.report("CHECKPOINT_SEQ", f"{source} is of {walk.ts}, its row says {created_at}", walk.size)
+            walk.report(
+                "CHECKPOINT_SEQ", f"{source} ends at the time {walk.ts}, but its row records {created_at}", walk.size
+            )
 
 
 def _check_first(tx: Tx, state: LogState, walk: _Walk) -> None:
@@ -238,7 +244,7 @@ def _check_first(tx: Tx, state: LogState, walk: _Walk) -> None:
 
 
 def is_key_of(vkey: str, origin: str) -> bool:
-    """Whether a verifier key is one, and under the name of this log."""
+    """Check whether `vkey` is a valid verifier key that is named after this log."""
     try:
         return checkpoint.parse_vkey(vkey).name == origin
     except Invalid:
@@ -248,8 +254,10 @@ def is_key_of(vkey: str, origin: str) -> bool:
 def _check_state(state: LogState, walk: _Walk) -> None:
     expected = (walk.size, walk.head, merkle.range_encode(walk.range), walk.ts)
     if (state.size, state.head, state.range, state.ts) != expected:
-        walk.report("TREE_STATE", f"the state row says {state.size} entries", walk.size)
+        walk.report(
+            "TREE_STATE", f"the state row, which records {state.size} entries, does not match the log", walk.size
+        )
     elif walk.clock is not None and walk.clock != state.clock:
-        told = f"the state row has the clock {state.clock}, the entries come to {walk.clock}"
-        walk.report("TREE_STATE", told, walk.size)
+        message = f"the state row has the counter {state.clock}, but the entries produce {walk.clock}"
+        walk.report("TREE_STATE", message, walk.size)
     walk.check_node_count()

@@ -1,6 +1,7 @@
-"""What is remembered of a log outside its file: without it, whoever owns the file and its key can rewrite history.
+"""The verified state of each log, saved outside the database.
 
-One small JSON file per database path, in the person's own folder. It also lets an incremental run resume.
+Without it, anyone who has the database and its signing key could rewrite history undetected. It also lets an
+incremental verification resume. Each database path has one small JSON file in the user's Cortex home folder.
 """
 
 import hashlib
@@ -25,7 +26,7 @@ _Hash = Annotated[str, Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 
 
 class VerifiedLog(Struct, frozen=True, kw_only=True):
-    """A log as it was when it was last verified: enough to compare with and to resume from. Hashes in hex."""
+    """A log's state at its last verification, for comparing and resuming. Hashes are in hex."""
 
     origin: str
     size: _Size
@@ -34,21 +35,24 @@ class VerifiedLog(Struct, frozen=True, kw_only=True):
     head: _Hash
     ts: str
     verified_at: str
-    # Up to which entry the texts were checked too; a verification without texts leaves it where it was.
+    # The number of entries whose texts were checked too. A verification without texts does not advance it.
     text_size: _Size = 0
-    # When it was last verified from its beginning and with every pass.
+    # The time of the last full verification: from the first entry, with every pass.
     whole_at: str = ""
-    # The file's API key records (attribution.py) at that time: their number and the hash of their chain.
+    # The number and the chain hash of the API key records (attribution.py) at the last verification.
     key_records: tuple[_Size, str] = (0, "")
 
     def __post_init__(self) -> None:
-        # One root of a complete subtree for each bit of the size.
+        # A compact range has one subtree root for each set bit of the size.
         if len(self.range) != self.size.bit_count() * _HASH_CHARS:
-            raise ValueError(f"a range of {len(self.range)} characters for {self.size} entries")
+            raise ValueError(f"invalid range: {len(self.range)} characters for {self.size} entries")
 
 
 class ReceiptsMark(Struct, frozen=True, kw_only=True):
-    """How far an own file of receipts was compared, and a digest of its bytes at the beginning and before there."""
+    """The offset up to which a local receipt file was compared.
+
+    `digest` covers the bytes at the start of the file and just before the offset.
+    """
 
     name: str
     offset: _Size
@@ -56,105 +60,103 @@ class ReceiptsMark(Struct, frozen=True, kw_only=True):
 
 
 class VerifiedVotesLog(VerifiedLog, frozen=True, kw_only=True):
-    """The votes log, with how many of its entries are votes and which keys and policy were in force at its end."""
+    """The verified state of the votes log, with its vote count and the keys and policy in force at its end."""
 
     votes: _Size
     vkey: str
     admin: _Hash
     policy: str
-    # As text_size: up to which entry every signature was checked too.
+    # The number of entries whose signatures were checked too. Compare `text_size`.
     signed_size: _Size = 0
-    # How far the receipts were compared that agents keep here; a file without a mark is compared from its beginning.
+    # The progress in each local receipt file. A file without a mark is compared from its start.
     receipts: list[ReceiptsMark] = []
 
 
 class VerifiedState(Struct, frozen=True, kw_only=True):
-    """What is remembered of the logs in one database file: those of transactions, and the votes log."""
+    """The verified state of one database: its transactions logs and its votes log."""
 
     path: str
     logs: list[VerifiedLog]
     votes: VerifiedVotesLog | None = None
 
     def log_state(self, origin: str) -> VerifiedLog | None:
-        """What is remembered of one log."""
         return next((log for log in self.logs if log.origin == origin), None)
 
 
 def state_path(home: Path, database: Path) -> Path:
-    """Where the memory of a database lies."""
     name = hashlib.sha256(os.fsencode(database.resolve())).hexdigest()[:32]
     return home / "verified" / f"{name}.json"
 
 
 def load(home: Path, database: Path) -> VerifiedState:
-    """What is remembered of a database; nothing where there is no memory yet. Raises Unavailable for a damaged one."""
+    """Load the verified state of a database, which is empty at first. Raises Unavailable if the file is damaged."""
     file = state_path(home, database)
     try:
         return msgspec.json.decode(files.read_start(file, limits.REMEMBERED_FILE_BYTES_MAX), type=VerifiedState)
     except FileNotFoundError:
-        return _nothing(database)
+        return _make_empty_state(database)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OSError) as error:
         raise Unavailable(
-            f"{file} cannot be read as the memory of {database} ({error})",
-            "restore it, or move it away: then nothing is compared with earlier verifications",
+            f"cannot read {file}, the verified state of {database}: {error}",
+            "restore the file, or remove it to skip the comparison with earlier verifications",
         ) from None
 
 
 def has_log(home: Path, origin: str) -> bool:
-    """Whether anything is remembered of a log, of whatever database. One that cannot be read may have it."""
+    """Check whether the verified state of any database mentions a log. An unreadable file counts as a match."""
     try:
-        memories = [file for file in (home / "verified").iterdir() if file.suffix == ".json"]
-        return any(origin.encode() in files.read_start(file, limits.REMEMBERED_FILE_BYTES_MAX) for file in memories)
+        state_files = [file for file in (home / "verified").iterdir() if file.suffix == ".json"]
+        return any(origin.encode() in files.read_start(file, limits.REMEMBERED_FILE_BYTES_MAX) for file in state_files)
     except OSError as error:
         return not isinstance(error, FileNotFoundError) or files.stat_or_none(home / "verified") is not None
 
 
 def save(home: Path, database: Path, logs: list[VerifiedLog]) -> str | None:
-    """Replace what is remembered of the transactions logs, as `update` does. A damaged memory is replaced."""
+    """Save the verified state of the transactions logs through `update`, replacing a damaged file."""
 
-    def change(before: VerifiedState) -> VerifiedState:
+    def replace_logs(before: VerifiedState) -> VerifiedState:
         return structs.replace(before, logs=logs)
 
-    return update(home, database, change, mend=True)
+    return update(home, database, replace_logs, mend=True)
 
 
 def update(
     home: Path, database: Path, change: Callable[[VerifiedState], VerifiedState], *, mend: bool = False
 ) -> str | None:
-    """Put what `change` makes of the memory in its place, whole or not at all; one process at a time.
+    """Apply `change` to the verified state atomically, one process at a time.
 
-    With `mend` a damaged memory counts as none. Returns why it could not be written, None where it was. Not an error: a
-    verification that found the logs in order has done its work also then.
+    With `mend`, a damaged file counts as empty. Return None on success, or the reason why the file could not be
+    written. That is not an error, because the verification result is still valid.
     """
     file = state_path(home, database)
     try:
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        with _alone(file.parent):
-            after = change(_readable(home, database, mend))
+        with _lock_folder(file.parent):
+            after = change(_load_for_update(home, database, mend))
             files.replace_whole(file, msgspec.json.encode(structs.replace(after, path=str(database.resolve()))))
     except OSError as error:
-        return f"what was verified cannot be remembered in {file.parent} ({error.strerror})"
+        return f"cannot save the verified state in {file.parent}: {error.strerror}"
     except Unavailable as error:
-        return f"what was verified cannot be remembered: {error.message}"
+        return f"cannot save the verified state: {error.message}"
     return None
 
 
-def _readable(home: Path, database: Path, mend: bool) -> VerifiedState:
+def _load_for_update(home: Path, database: Path, mend: bool) -> VerifiedState:
     try:
         return load(home, database)
     except Unavailable:
         if not mend:
             raise
-        return _nothing(database)
+        return _make_empty_state(database)
 
 
-def _nothing(database: Path) -> VerifiedState:
+def _make_empty_state(database: Path) -> VerifiedState:
     return VerifiedState(path=str(database.resolve()), logs=[])
 
 
 @contextmanager
-def _alone(folder: Path) -> Iterator[None]:
-    """Keep other processes from changing a memory meanwhile. Windows opens no folder: there the later one counts."""
+def _lock_folder(folder: Path) -> Iterator[None]:
+    """Lock the folder against other processes. Windows cannot open a folder, so there the last writer wins."""
     if os.name != "posix":
         yield
         return

@@ -1,4 +1,4 @@
-"""Checking entries of another origin and appending them to its log here, exactly as it wrote them."""
+"""Validation of entries from another origin, which are then appended unchanged to the local copy of its log."""
 
 import re
 from collections.abc import Sequence
@@ -29,7 +29,7 @@ class HashedLeaf(NamedTuple):
 
 
 class CheckedRange(Struct, frozen=True):
-    """A range that is consistent in itself. `signed` is what its note says."""
+    """An internally consistent range of entries. `signed` is the checkpoint in its note."""
 
     sent: LogRange
     entries: list[HashedLeaf]
@@ -37,21 +37,23 @@ class CheckedRange(Struct, frozen=True):
 
     @property
     def end(self) -> int:
-        """The size of the log with all these entries."""
+        """The size of the log once these entries are appended."""
         return self.sent.start + len(self.entries)
 
 
-def require(holds: object, problem: str) -> None:
-    """Refuse what a peer sent unless the condition holds."""
-    if not holds:
+def require(condition: object, problem: str) -> None:
+    """Reject a peer's data with the message `problem` unless the condition is true."""
+    if not condition:
         raise Invalid(problem, "run `cortex ledger verify` on the node that sent it")
 
 
 def hash_range(sent: LogRange) -> CheckedRange:
-    """Check key, signature, the form of each leaf, batches and links. Raises a CortexError."""
-    require(_ORIGIN.fullmatch(sent.origin), "this is not the name of an origin")
+    """Check the key, signature, leaves, batches and links of a range, and hash it. Raises a CortexError."""
+    require(_ORIGIN.fullmatch(sent.origin), "invalid origin name")
     require(checkpoint.parse_vkey(sent.vkey).name == sent.origin, "the key belongs to another origin")
-    require(sent.leaves and _HASH.fullmatch(sent.before), "the range lacks entries or the hash before them")
+    require(
+        sent.leaves and _HASH.fullmatch(sent.before), "the range has no entries, or no valid hash of the previous entry"
+    )
     if sent.start == 0:
         first = (sent.before, sent.leaves[0].subject)
         require(first == (encoding.origin_link(sent.origin), sent.vkey), "entry 0 does not name its log and key")
@@ -61,18 +63,18 @@ def hash_range(sent: LogRange) -> CheckedRange:
         if leaf.v != encoding.VERSION or leaf.kind not in encoding.KINDS:
             raise Invalid(f"entry {idx} is of an unknown kind or version: upgrade this node", "upgrade cortex-memory")
         batch = (idx, leaf.batch_n) if idx == sum(batch) else batch
-        require((leaf.batch, leaf.batch_n) == batch, f"the batch of entry {idx} is torn")
+        require((leaf.batch, leaf.batch_n) == batch, f"the batch of entry {idx} is incomplete")
         require(leaf.digest is None or _HASH.fullmatch(leaf.digest), f"entry {idx} has a malformed digest")
         prev, head = head, merkle.leaf_hash(encoding.leaf(idx=idx, prev=head.hex(), **leaf._asdict()))
         entries.append(HashedLeaf(leaf, idx, prev, head))
-    require(sum(batch) == sent.start + len(entries), "the last batch is torn")
+    require(sum(batch) == sent.start + len(entries), "the last batch is incomplete")
     require(head.hex() == sent.head, "the entries do not hash to the head")
     signed = None if sent.note is None else checkpoint.verify(sent.note, [sent.vkey], origin=sent.origin)
     return CheckedRange(sent, entries, signed)
 
 
 def empty_state(sent: LogRange) -> LogState:
-    """The state of a log before its first entry. It gets a row and an id with `append_entries`."""
+    """Return the state of a log before its first entry. `append_entries` creates its row and id."""
     head = bytes.fromhex(encoding.origin_link(sent.origin))
     return LogState(
         id=0, origin=sent.origin, vkey=sent.vkey, active=False, size=0, head=head, range=b"", ts=sent.leaves[0].ts,
@@ -80,25 +82,27 @@ def empty_state(sent: LogRange) -> LogState:
     )  # fmt: skip
 
 
-def is_fork(tx: Tx, state: LogState, given: CheckedRange) -> bool:
-    """Whether a range that starts within the log, or at its end, belongs to another history."""
-    if given.end <= state.size:
-        return read_hash(tx, state.id, given.end - 1) != given.entries[-1].hash
-    return given.entries[state.size - given.sent.start].prev != state.head
+def is_fork(tx: Tx, state: LogState, received: CheckedRange) -> bool:
+    """Check whether a range that starts within the log, or at its end, belongs to a different history."""
+    if received.end <= state.size:
+        return read_hash(tx, state.id, received.end - 1) != received.entries[-1].hash
+    return received.entries[state.size - received.sent.start].prev != state.head
 
 
-def check_continuation(tx: Tx, state: LogState, given: CheckedRange) -> None:
-    """Check what depends on the entries held: the key, times, names of revisions, the signed root. Raises Invalid."""
-    require(given.sent.vkey == state.vkey, "the key is not the one that the log began with")
-    new = given.entries[state.size - given.sent.start :]
+def check_continuation(tx: Tx, state: LogState, received: CheckedRange) -> None:
+    """Check a range against the stored log: its key, times, revision ids and signed root. Raises Invalid."""
+    require(received.sent.vkey == state.vkey, "the signing key differs from the one that the log started with")
+    new = received.entries[state.size - received.sent.start :]
     ts, clock, incarnation = state.ts, state.clock, state.incarnation
     for leaf, idx, _, _ in new:
         micros = times.micros(leaf.ts)
         require(leaf.ts >= ts and 0 <= micros < chain.MICROS_END, f"the time of entry {idx} is out of order")
         ts, clock = leaf.ts, clock + 1 if leaf.ts == ts else 0
-        require(leaf.rev in {None, f"{micros:014x}-{clock:06x}-{incarnation}"}, f"entry {idx} misnames its revision")
-    signed = given.signed
-    if signed is None or signed.size > given.end:
+        require(
+            leaf.rev in {None, f"{micros:014x}-{clock:06x}-{incarnation}"}, f"entry {idx} has the wrong revision id"
+        )
+    signed = received.signed
+    if signed is None or signed.size > received.end:
         return
     if signed.size <= state.size:
         root = chain.open_log(tx, state.id).compute_root(signed.size)
@@ -107,11 +111,11 @@ def check_continuation(tx: Tx, state: LogState, given: CheckedRange) -> None:
         for entry in new[: signed.size - state.size]:
             merkle.range_append(compact, entry.idx, entry.hash)
         root = merkle.range_root(compact, signed.size)
-    require(root == signed.root, f"the origin signed another root over its first {signed.size} entries")
+    require(root == signed.root, f"the origin signed a different root over its first {signed.size} entries")
 
 
 def append_entries(tx: Tx, state: LogState, entries: Sequence[HashedLeaf]) -> LogState:
-    """Append checked entries, which end with a whole batch. Returns the log's new state."""
+    """Append checked entries, which must end with a complete batch. Return the log's new state."""
     log = state.id or chain.create_log(tx, state.origin, state.vkey, at=state.ts, active=False).id
     compact, ts, clock = merkle.range_decode(state.range, state.size), state.ts, state.clock
     rows: list[tuple[object, ...]] = []
@@ -127,9 +131,9 @@ def append_entries(tx: Tx, state: LogState, entries: Sequence[HashedLeaf]) -> Lo
     return after
 
 
-def keep_note(tx: Tx, state: LogState, given: CheckedRange) -> None:
-    """Store the range's checked note if the log has reached its size: proofs and exports need it."""
-    signed, note = given.signed, given.sent.note
-    if signed is not None and note is not None and state.sealed_size < signed.size <= min(state.size, given.end):
+def keep_note(tx: Tx, state: LogState, received: CheckedRange) -> None:
+    """Store the range's checkpoint if the log has reached its size. Proofs and exports need it."""
+    signed, note = received.signed, received.sent.note
+    if signed is not None and note is not None and state.sealed_size < signed.size <= min(state.size, received.end):
         [(at,)] = tx.execute("SELECT ts FROM transactions WHERE log = ? AND idx = ?", (state.id, signed.size - 1))
         checkpoint_signing.store_checkpoint(tx, state, signed, note, str(at))

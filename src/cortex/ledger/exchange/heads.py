@@ -1,4 +1,4 @@
-"""Where each log ends here and on a peer, and the record of origins whose histories differ."""
+"""Comparison of local log heads with a peer's, and the record of origins whose histories have forked."""
 
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -15,10 +15,10 @@ _HEAD = re.compile(r"([1-9][0-9]{0,15}):([0-9a-f]{16})")
 
 
 class Comparison(Struct, frozen=True, kw_only=True):
-    """How this file stands to a peer. Forked and skipped origins are in neither count.
+    """The difference between this database and a peer. The counts exclude forked and skipped origins.
 
-    `starts` has the first entry that the peer lacks for each origin, oldest log first. `healed` are origins recorded
-    as forked on which this peer agrees.
+    `starts` maps each origin to the first entry that the peer lacks, oldest log first. `healed` lists the origins that
+    were recorded as forked but now match this peer.
     """
 
     to_receive: int
@@ -29,7 +29,7 @@ class Comparison(Struct, frozen=True, kw_only=True):
 
 
 class Fork(Struct, frozen=True):
-    """An origin of which the peer `node` holds another history."""
+    """An origin for which the peer `node` has a different history."""
 
     origin: str
     node: str
@@ -37,18 +37,21 @@ class Fork(Struct, frozen=True):
 
 
 def format_head(size: int, head: bytes) -> str:
-    """A value of a message's `have`."""
+    """Format a log's head for the `have` field of a sync message."""
     return f"{size}:{head[:_HEAD_BYTES].hex()}"
 
 
 def read_heads(tx: Tx) -> dict[str, str]:
-    """The `have` of a message."""
+    """Return the `have` field of a sync message: the head of every log, by origin."""
     rows: Any = tx.execute("SELECT origin, size, head FROM ledger_log ORDER BY id")
     return {origin: format_head(size, head) for origin, size, head in rows}
 
 
 def compare_heads(tx: Tx, have: Mapping[str, str], skip: Collection[str] = ()) -> Comparison:
-    """Compare with a peer's `have`. Only the side with at least as many entries sees a fork. Raises Invalid."""
+    """Compare local heads with a peer's `have`. Raises Invalid.
+
+    Only the side with at least as many entries can detect a fork.
+    """
     skipped = set(skip)
     sizes = {origin: parse_size(head) for origin, head in have.items() if origin not in skipped}
     recorded = {fork.origin for fork in list_forks(tx)}
@@ -56,54 +59,57 @@ def compare_heads(tx: Tx, have: Mapping[str, str], skip: Collection[str] = ()) -
     starts, forks, healed = {}, [], []
     rows: list[Any] = tx.execute("SELECT id, origin, size, head FROM ledger_log ORDER BY id").fetchall()
     for log, origin, size, head in rows:
-        theirs = sizes.get(origin, 0)
-        to_receive -= min(size, theirs)
-        if theirs > size or origin in skipped:
+        peer_size = sizes.get(origin, 0)
+        to_receive -= min(size, peer_size)
+        if peer_size > size or origin in skipped:
             continue
-        if theirs and have[origin] != format_head(theirs, head if theirs == size else read_hash(tx, log, theirs - 1)):
+        if peer_size and have[origin] != format_head(
+            peer_size, head if peer_size == size else read_hash(tx, log, peer_size - 1)
+        ):
             forks.append(origin)
             continue
         if origin in recorded:
             healed.append(origin)
-        if theirs < size:
-            starts[origin] = theirs
-            to_send += size - theirs
+        if peer_size < size:
+            starts[origin] = peer_size
+            to_send += size - peer_size
     return Comparison(to_receive=to_receive, to_send=to_send, starts=starts, forks=forks, healed=healed)
 
 
 def parse_size(head: str) -> int:
-    """The size in a value of `have`. Raises Invalid."""
+    """Return the size from a value of `have`. Raises Invalid."""
     matched = _HEAD.fullmatch(head)
     if matched is None:
-        raise Invalid(f"{ascii(head)[:60]} is not the head of a log", "give <size>:<first 16 hex digits of its hash>")
+        raise Invalid(
+            f"invalid log head {ascii(head)[:60]}", "use the form <size>:<first 16 hex digits of its hash>"
+        )
     return int(matched[1])
 
 
 def read_hash(tx: Tx, log: int, idx: int) -> bytes:
-    """The hash of an entry; empty if the file lacks it."""
-    found = value(tx, "SELECT hash FROM transactions WHERE log = ? AND idx = ?", (log, idx))
-    return found if isinstance(found, bytes) else b""
+    """Return the hash of an entry, or empty bytes if the entry is missing."""
+    entry_hash = value(tx, "SELECT hash FROM transactions WHERE log = ? AND idx = ?", (log, idx))
+    return entry_hash if isinstance(entry_hash, bytes) else b""
 
 
 def record_forks(tx: Tx, node: str, forks: Iterable[str], healed: Iterable[str], at: str) -> list[str]:
-    """Update the record of forks with the peer `node`. Returns the origins that are new in it."""
+    """Update the recorded forks with the peer `node`. Return the newly forked origins."""
     tx.executemany("DELETE FROM sync_fork WHERE origin = ? AND node = ?", [(origin, node) for origin in healed])
     insert = "INSERT OR IGNORE INTO sync_fork SELECT origin, ?, ? FROM ledger_log WHERE origin = ? RETURNING 1"
     return [origin for origin in forks if tx.execute(insert, (node, at, origin)).fetchall()]
 
 
 def list_forks(tx: Tx) -> list[Fork]:
-    """The forks that were found and have not healed."""
     rows: Any = tx.execute("SELECT origin, node, found_at FROM sync_fork ORDER BY origin, node")
     return [Fork(*row) for row in rows]
 
 
 def find_clocks_ahead(tx: Tx, now: str) -> dict[str, str]:
-    """Other origins whose newest entry is far ahead of `now`, each with that entry's time."""
+    """Map each other origin whose newest entry is far ahead of `now` to that entry's time."""
     bound = times.later(now, seconds=limits.CLOCK_STEP_SECONDS)
     rows: Any = tx.execute("SELECT origin, ts FROM ledger_log WHERE active = 0 AND ts > ? ORDER BY id", (bound,))
     ahead: dict[str, str] = dict(rows)
-    # A log was repaired if a log that began at the true time continues it, directly or through others.
+    # Skip repaired logs. A log is repaired if a direct or indirect successor started at the correct time.
     first_entries = (
         "SELECT l.origin, t.parent, t.ts FROM ledger_log AS l CROSS JOIN transactions AS t ON t.log = l.id"
         " AND t.idx = 0 WHERE t.parent IS NOT NULL"

@@ -1,4 +1,4 @@
-"""The wire format of `POST /v1/sync`. Request and answer have the same form; hashes and salts are lower-case hex."""
+"""The wire format of `POST /v1/sync`. Requests and responses have the same form. Hashes and salts are lowercase hex."""
 
 from typing import Annotated, NamedTuple
 
@@ -7,7 +7,7 @@ from msgspec import Meta, Struct
 from cortex.base import limits
 
 VERSION = 1
-# What a sender puts into one message. Batches stay whole, so a single larger batch travels alone.
+# The sender's limits for one message. Batches are never split, so a larger batch is sent by itself.
 SEND_ENTRIES = 5_000
 SEND_BYTES = 4 << 20
 ENTRIES_MAX = max(SEND_ENTRIES, limits.LEDGER_BATCH_MAX)
@@ -73,8 +73,8 @@ class WireKey(NamedTuple):
 class LogRange(Struct, frozen=True, kw_only=True, rename={"start": "from"}):
     """Consecutive entries of one origin, which follow the hash `before` and end at the hash `head`.
 
-    `texts` and `gone` (when the sender forgot the text) are keyed by position in `leaves`. `note` is a checkpoint that
-    the origin signed. `keys` is the sender's word, and is ignored from a caller that has an API key itself.
+    `texts` and `gone` (the times at which the sender forgot texts) are keyed by position in `leaves`. `note` is a
+    checkpoint that the origin signed. `keys` cannot be verified, so it is ignored if the caller uses an API key.
     """
 
     origin: Name
@@ -90,7 +90,7 @@ class LogRange(Struct, frozen=True, kw_only=True, rename={"start": "from"}):
 
 
 class Probe(Struct, frozen=True, kw_only=True):
-    """Asks for the digests of all buckets, those of the facts in some, or the hashes of some entries of an origin."""
+    """A request for the digests of all buckets, the digests of the facts in some buckets, or hashes of entries."""
 
     digests: bool = False
     buckets: Annotated[list[int], Meta(max_length=BUCKETS)] = []
@@ -99,7 +99,7 @@ class Probe(Struct, frozen=True, kw_only=True):
 
 
 class ProbeAnswer(Struct, frozen=True, kw_only=True):
-    """What a probe asked for, and the heads of the same snapshot. The hash of an entry that is not held is empty."""
+    """The response to a probe, with the log heads of the same snapshot. A missing entry has an empty hash."""
 
     have: Annotated[dict[Name, Name], Meta(max_length=ORIGINS_MAX)]
     digests: Annotated[list[Name], Meta(max_length=BUCKETS)] = []
@@ -108,12 +108,12 @@ class ProbeAnswer(Struct, frozen=True, kw_only=True):
 
 
 class SyncMessage(Struct, frozen=True, kw_only=True):
-    """One direction of a round. Unknown fields are ignored, so that later versions can add some.
+    """A sync request or response. Unknown fields are ignored, so that later versions can add fields.
 
-    `have` maps each origin to `<size>:<first 16 hex digits of its head>`. `reasons` asks for the reasons of these
-    events, `reason_texts` answers the other side's. `forks` are origins of which the two sides hold different
-    histories, `refused` those that this side did not accept, with the cause: the other side sends neither.
-    A message with a `probe` gets a `probe_answer` and nothing else.
+    `have` maps each origin to `<size>:<first 16 hex digits of its head>`. `reasons` requests the reason texts of these
+    events, and `reason_texts` contains those that the peer requested. `forks` lists the origins whose histories differ,
+    and `refused` those that the sender rejected, with the cause. The peer sends no entries for either. The response to
+    a `probe` contains only a `probe_answer`.
     """
 
     v: int = VERSION

@@ -1,1 +1,1 @@
-"""A witness: it remembers how far each log has come and cosigns only what goes on from there (C2SP tlog-witness)."""
+"""A witness server, which cosigns a checkpoint only if it extends the last one it saw (C2SP tlog-witness)."""

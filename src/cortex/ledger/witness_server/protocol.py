@@ -1,4 +1,4 @@
-"""What a witness answers to `add-checkpoint` and to monitors, apart from HTTP itself (C2SP tlog-witness)."""
+"""A witness's responses to `add-checkpoint` and to monitors, independent of the HTTP server (C2SP tlog-witness)."""
 
 import logging
 import re
@@ -34,7 +34,7 @@ _STATUSES = {
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """A status and a text."""
+    """An HTTP status and a text body."""
 
     status: HTTPStatus
     text: str
@@ -42,22 +42,22 @@ class Reply:
 
 
 class AcceptedLogs:
-    """The logs that a trust file names, read again for every question: it is small, and may have changed."""
+    """The logs in a trust file. The file is small and may change, so it is read again for every request."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._read: tuple[bytes, tuple[TrustedKey, ...]] = (b"", ())
-        self._complaint = ""
+        self._last_warning = ""
 
     def vkeys(self, origin: str) -> list[str]:
-        """The keys of a log; none where it is not named. Raises Unavailable while the file cannot be used."""
-        return [log.vkey for log in self._logs() if log.name == origin]
+        """Return a log's keys, or an empty list for an unknown log. Raises Unavailable if the file is unusable."""
+        return [log.vkey for log in self._read_logs() if log.name == origin]
 
     def check(self) -> None:
-        """Raises Unavailable where the file cannot be used."""
-        self._logs()
+        """Raise Unavailable if the file is unusable."""
+        self._read_logs()
 
-    def _logs(self) -> tuple[TrustedKey, ...]:
+    def _read_logs(self) -> tuple[TrustedKey, ...]:
         try:
             content = read_start(self._path, limits.TRUST_FILE_BYTES_MAX + 1)
             known, logs = self._read
@@ -65,57 +65,59 @@ class AcceptedLogs:
                 logs = trust_file.parse_logs(content.decode())
                 self._read = content, logs
         except (OSError, UnicodeDecodeError, Invalid) as error:
-            # What the file said before is not used: it may have been changed to take a key away.
-            told = f"the trust file {self._path} cannot be used ({error})"
-            if told != self._complaint:
-                logger.warning("%s", told)
-            self._complaint = told
-            raise Unavailable(told, "mend the file; it is read again by itself") from None
-        self._complaint = ""
+            # Do not fall back to the previous contents, since the edit may have been meant to remove a key.
+            message = f"cannot use the trust file {self._path}: {error}"
+            if message != self._last_warning:
+                logger.warning("%s", message)
+            self._last_warning = message
+            raise Unavailable(message, "fix the file; it is reloaded automatically") from None
+        self._last_warning = ""
         return logs
 
 
 def answer(body: bytes, state: WitnessState, logs: AcceptedLogs, signer: WitnessSigner) -> Reply:
-    """Cosign the checkpoint in a request, or say why not."""
+    """Cosign the checkpoint in a request, or reply with the reason for refusing it."""
     try:
-        old, proof, note = _parsed(body)
+        old, proof, note = _parse_request(body)
         head, _ = checkpoints.parse(note)
     except Corrupt as error:
         return Reply(HTTPStatus.BAD_REQUEST, f"{error.message}\n")
     try:
         vkeys = logs.vkeys(head.origin)
         if not vkeys:
-            return Reply(HTTPStatus.NOT_FOUND, "this log is not known here\n")
-        vkey = _signed_by(note, vkeys)
+            return Reply(HTTPStatus.NOT_FOUND, "unknown log\n")
+        vkey = _find_signing_key(note, vkeys)
         if vkey is None:
             return Reply(HTTPStatus.FORBIDDEN, "no signature by a known key of this log\n")
         if old > head.size:
-            return Reply(HTTPStatus.BAD_REQUEST, f"the old size {old} is above {head.size}\n")
-        ruling = state.advance(head, _drop_unknown_signatures(note, vkeys), vkey, old, proof, signer)
+            return Reply(
+                HTTPStatus.BAD_REQUEST, f"the old size {old} is larger than the checkpoint's size {head.size}\n"
+            )
+        decision = state.advance(head, _drop_unknown_signatures(note, vkeys), vkey, old, proof, signer)
     except Unavailable:
-        return Reply(HTTPStatus.SERVICE_UNAVAILABLE, "not now\n")
+        return Reply(HTTPStatus.SERVICE_UNAVAILABLE, "the witness is temporarily unavailable\n")
     except CortexError:
-        logger.exception("a checkpoint of %a could not be looked at", head.origin)
-        return Reply(HTTPStatus.INTERNAL_SERVER_ERROR, "this witness needs to be looked after\n")
-    return _reply(ruling, head, note)
+        logger.exception("cannot process a checkpoint of %a", head.origin)
+        return Reply(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: see the witness's server log\n")
+    return _build_reply(decision, head, note)
 
 
 def answer_monitor(origin_hash: str, state: WitnessState, signer: WitnessSigner) -> Reply:
-    """The last cosigned checkpoint of the log whose origin has this SHA-256."""
+    """Reply with the last cosigned checkpoint of the log whose origin has this SHA-256."""
     try:
         note = state.find_cosigned(origin_hash, signer)
     except Unavailable:
-        return Reply(HTTPStatus.SERVICE_UNAVAILABLE, "not now\n")
+        return Reply(HTTPStatus.SERVICE_UNAVAILABLE, "the witness is temporarily unavailable\n")
     except CortexError:
-        logger.exception("the checkpoint of %s could not be read", origin_hash)
-        return Reply(HTTPStatus.INTERNAL_SERVER_ERROR, "this witness needs to be looked after\n")
+        logger.exception("cannot read the checkpoint of %s", origin_hash)
+        return Reply(HTTPStatus.INTERNAL_SERVER_ERROR, "internal error: see the witness's server log\n")
     if note is None:
         return Reply(HTTPStatus.NOT_FOUND, "no checkpoint of this log was cosigned\n")
     return Reply(HTTPStatus.OK, note)
 
 
 def _drop_unknown_signatures(note: str, vkeys: list[str]) -> str:
-    """The note with the verified lines only: anyone can add others, and a bad one makes a monitor reject the note."""
+    """Remove unverified signatures. Anyone can add one, and a bad one would make a monitor reject the note."""
     text, signatures = checkpoints.split_note(note)
     known = {(key.name, key.key_id) for key in map(checkpoints.parse_vkey, vkeys)}
     lines = [line for line in dict.fromkeys(signatures) if (line.name, line.key_id) in known]
@@ -124,30 +126,30 @@ def _drop_unknown_signatures(note: str, vkeys: list[str]) -> str:
     )
 
 
-def _reply(ruling: CosignDecision, head: Checkpoint, note: str) -> Reply:
-    status = _STATUSES[ruling.outcome]
-    if ruling.outcome == "forked":
-        # The log signed two histories: this note and the stored one show it. A bad proof shows nothing, since anyone
-        # may send one beside a note that is fine.
-        logger.warning("SPLIT_VIEW: %a signed another root over %s leaves: %a", head.origin, head.size, note)
+def _build_reply(decision: CosignDecision, head: Checkpoint, note: str) -> Reply:
+    status = _STATUSES[decision.outcome]
+    if decision.outcome == "forked":
+        # This note and the stored one prove that the log signed two histories. A bad proof is no such evidence, since
+        # anyone can send one with a valid note.
+        logger.warning("SPLIT_VIEW: %a signed a different root over %s leaves: %a", head.origin, head.size, note)
     if status == HTTPStatus.CONFLICT:
-        return Reply(status, f"{ruling.size}\n", SIZE)
-    return Reply(status, ruling.text if ruling.outcome == "cosigned" else f"{ruling.text}\n")
+        return Reply(status, f"{decision.size}\n", SIZE)
+    return Reply(status, decision.text if decision.outcome == "cosigned" else f"{decision.text}\n")
 
 
-def _parsed(body: bytes) -> tuple[int, list[bytes], str]:
+def _parse_request(body: bytes) -> tuple[int, list[bytes], str]:
     try:
         matched = _REQUEST.fullmatch(body.decode())
     except UnicodeDecodeError:
         matched = None
     if matched is None:
-        raise Corrupt("a request that is not an old size, a proof, an empty line and a checkpoint")
+        raise Corrupt("malformed request: expected an old size, a proof, a blank line and a checkpoint")
     proof = [checkpoints.decode_base64(line) for line in matched[2].splitlines()]
     return int(matched[1]), proof, matched[3]
 
 
-def _signed_by(note: str, vkeys: list[str]) -> str | None:
-    """The first of the log's keys that signed a note; None where none did, or one of them badly."""
+def _find_signing_key(note: str, vkeys: list[str]) -> str | None:
+    """Return the first of `vkeys` that signed the note. Return None if none did, or if a signature is invalid."""
     try:
         checkpoints.verify(note, vkeys)
     except Corrupt:

@@ -1,1 +1,1 @@
-"""What outsiders keep of a log, so that its owner cannot rewrite it: witnesses, timestamps, cosignatures."""
+"""Evidence held by third parties, so that a log's owner cannot rewrite it: witnesses, timestamps and cosignatures."""

@@ -1,7 +1,7 @@
-"""Compare a log with the last checkpoints that witnesses hold of it.
+"""Comparison of a log with the last checkpoints that its witnesses hold.
 
-What witnesses hold is read first, and the logs on a later snapshot: a log only grows, so that what is missing then was
-there.
+The witnesses are read first, and the log afterwards. A log only grows, so any entry that a witness saw and the log
+lacks has been lost.
 """
 
 from collections.abc import Callable, Iterable
@@ -25,23 +25,23 @@ class WitnessNote(Struct, frozen=True):
     note: str
 
 
-def compare(tx: Tx, states: Iterable[LogState], held: Iterable[WitnessNote], findings: Findings) -> None:
+def compare(tx: Tx, states: Iterable[LogState], notes: Iterable[WitnessNote], findings: Findings) -> None:
     """Compare notes with the transaction logs that they belong to."""
     known = {state.origin: state for state in states}
-    for note in held:
-        if (state := known.get(note.origin)) is not None:  # the remembered state reports a log that has vanished
-            with unforeseen(findings, f"what the witness {note.witness} holds", origin=note.origin):
+    for note in notes:
+        if (state := known.get(note.origin)) is not None:  # the verified state reports a missing log
+            with unforeseen(findings, f"the checkpoint of the witness {note.witness}", origin=note.origin):
                 compare_note(chain.open_log(tx, state.id), state.size, note, findings, partial(_explain_loss, state))
 
 
 def _explain_loss(state: LogState, entry: int) -> str:
     # A log ends when the file is restored from a backup, or is used without its signing key.
     has_ended_before = not state.active and entry >= state.size
-    return "; the ledger goes on under another origin since then" if has_ended_before else ""
+    return "; the ledger has since continued under another origin" if has_ended_before else ""
 
 
 def compare_note(
-    log: StoredLog, size: int, held: WitnessNote, findings: Findings, explain_loss: Callable[[int], str]
+    log: StoredLog, size: int, witness_note: WitnessNote, findings: Findings, explain_loss: Callable[[int], str]
 ) -> None:
     """Compare one note with a log of `size` entries.
 
@@ -49,20 +49,20 @@ def compare_note(
     """
 
     def fail(code: str, message: str, entry: int | None = None) -> None:
-        findings.add(code, f"the witness {held.witness} {message}", origin=held.origin, entry=entry)
+        findings.add(code, f"the witness {witness_note.witness} {message}", origin=witness_note.origin, entry=entry)
 
     try:
-        head, _ = checkpoint.parse(held.note)
+        head, _ = checkpoint.parse(witness_note.note)
     except Corrupt as error:
-        fail("HISTORY_REWRITTEN", f"holds what is no checkpoint: {error.message}")
+        fail("HISTORY_REWRITTEN", f"holds an invalid checkpoint: {error.message}")
         return
-    if head.origin != held.origin:
-        fail("SPLIT_VIEW", f"holds a checkpoint of {head.origin[:200]} in its place")
+    if head.origin != witness_note.origin:
+        fail("SPLIT_VIEW", f"holds a checkpoint of another log: {head.origin[:200]}")
     elif head.size > size:
-        fail("ROLLBACK", f"has seen {head.size} entries, there are {size}{explain_loss(head.size - 1)}")
+        fail("ROLLBACK", f"has seen {head.size} entries, but the log has only {size}{explain_loss(head.size - 1)}")
     elif _find_root(log, head.size) != head.root:
         code = "SPLIT_VIEW" if log.has_signed_other_root(head.size, head.root) else "HISTORY_REWRITTEN"
-        fail(code, f"has seen another root over {head.size} entries{explain_loss(head.size - 1)}", head.size)
+        fail(code, f"has seen a different root over {head.size} entries{explain_loss(head.size - 1)}", head.size)
 
 
 def _find_root(log: StoredLog, size: int) -> bytes | None:

@@ -1,6 +1,6 @@
-"""A file as a witness: notes one after the other, each a JSON line, never changed once they are there.
+"""A witness that is an append-only file of notes, one JSON object per line.
 
-It is worth what its place is worth: on another disk, or where one may append and not rewrite.
+It is only as trustworthy as its location, which should be on another disk or on append-only storage.
 """
 
 import errno
@@ -20,7 +20,7 @@ from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.ledger import checkpoint as checkpoints
 
 WITNESS_FILE_BYTES_MAX = 1 << 30
-# JSON writes one byte of a note as at most six.
+# JSON escapes one byte of a note as at most six bytes.
 WITNESS_LINE_BYTES_MAX = 6 * limits.NOTE_BYTES_MAX + 64
 
 _BLOCK_BYTES = 64 << 10
@@ -32,63 +32,64 @@ class _Line(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def last_note(path: Path, origin: str) -> str | None:
-    """The last note of a log in the file; None where there is none."""
     if files.stat_or_none(path) is None:
         return None
-    with _opened(path, os.O_RDONLY) as handle:
-        return _last(handle, _whole(handle), path, origin)
+    with _open_file(path, os.O_RDONLY) as handle:
+        return _find_last_note(handle, _find_last_line_end(handle), path, origin)
 
 
-def store_note(path: Path, origin: str, note: str, is_news: Callable[[str | None], bool]) -> None:
-    """Append a note unless `is_news`, which is shown the last one of its log, says that it is known, or raises.
+def store_note(path: Path, origin: str, note: str, is_newer: Callable[[str | None], bool]) -> None:
+    """Append a note if `is_newer` returns true for the last note of the same log.
 
-    Looking and appending are one step, also where several processes do it.
+    The check and the append are atomic across processes.
     """
-    made = files.stat_or_none(path) is None
-    with _opened(path, os.O_RDWR | os.O_APPEND | os.O_CREAT) as handle, locked(handle, path):
-        end = _whole(handle)
-        if not is_news(_last(handle, end, path, origin)):
+    is_new_file = files.stat_or_none(path) is None
+    with _open_file(path, os.O_RDWR | os.O_APPEND | os.O_CREAT) as handle, locked(handle, path):
+        end = _find_last_line_end(handle)
+        if not is_newer(_find_last_note(handle, end, path, origin)):
             return
         try:
             _append(handle, end, msgspec.json.encode(_Line(note)) + b"\n")
-            if made:
+            if is_new_file:
                 files.sync_folder(path.parent)
         except OSError as error:
-            raise _unwritable(path, error) from None
+            raise _make_file_error(path, error) from None
 
 
 @contextmanager
-def _opened(path: Path, flags: int) -> Iterator[int]:
+def _open_file(path: Path, flags: int) -> Iterator[int]:
     try:
         handle = os.open(path, flags | _FLAGS, 0o600)
     except (OSError, ValueError) as error:
-        raise _unwritable(path, error) from None
+        raise _make_file_error(path, error) from None
     try:
-        at = os.fstat(handle)
-        if not stat.S_ISREG(at.st_mode):
-            raise _unwritable(path, OSError(errno.EINVAL, "not a regular file"))
-        if at.st_size > WITNESS_FILE_BYTES_MAX:
+        status = os.fstat(handle)
+        if not stat.S_ISREG(status.st_mode):
+            raise _make_file_error(path, OSError(errno.EINVAL, "not a regular file"))
+        if status.st_size > WITNESS_FILE_BYTES_MAX:
             raise Unavailable(
-                f"{path} holds {at.st_size} bytes, more than {WITNESS_FILE_BYTES_MAX}",
-                "begin another file, and keep this one",
+                f"{path} is too large: {status.st_size} bytes, and the limit is {WITNESS_FILE_BYTES_MAX}",
+                "start a new file, and keep this one",
             )
         yield handle
     finally:
         os.close(handle)
 
 
-def _whole(handle: int) -> int:
-    """Where the last whole line ends. What follows it was never acknowledged: its writer was stopped in the middle."""
+def _find_last_line_end(handle: int) -> int:
+    """Return the end of the last complete line. Any bytes after it are an interrupted, unacknowledged write."""
     end = os.fstat(handle).st_size
     start = max(0, end - WITNESS_LINE_BYTES_MAX)
-    tail = _at(handle, start, end - start)
+    tail = _read_at(handle, start, end - start)
     if start and b"\n" not in tail:
-        raise Corrupt("the last line of the witness's file is too long for a note", "see who else writes to it")
+        raise Corrupt(
+            "the last line of the witness file is too long for a note", "check whether another program writes to it"
+        )
     return start + tail.rfind(b"\n") + 1
 
 
 def _append(handle: int, end: int, line: bytes) -> None:
-    """One write at the end of the last whole line, on the disk when this returns; or nothing of it."""
+    """Durably append a line at `end`, the end of the last complete line. Undo the write if it fails."""
     if os.fstat(handle).st_size != end:
         os.ftruncate(handle, end)
     try:
@@ -100,35 +101,37 @@ def _append(handle: int, end: int, line: bytes) -> None:
         raise
 
 
-def _last(handle: int, end: int, path: Path, origin: str) -> str | None:
-    for line in _backwards(handle, end):
+def _find_last_note(handle: int, end: int, path: Path, origin: str) -> str | None:
+    for line in _iter_lines_reversed(handle, end):
         try:
             note = msgspec.json.decode(line, type=_Line).note
             head, _ = checkpoints.parse(note)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, CortexError) as error:
             raise Corrupt(
-                f"{path} holds a line that is no note ({str(error)[:100]})", "restore the file; do not just cut it"
+                f"{path} contains an invalid note: {str(error)[:100]}", "restore the file; do not truncate it"
             ) from None
         if head.origin == origin:
             return note
     return None
 
 
-def _backwards(handle: int, end: int) -> Iterator[bytes]:
-    """The lines before `end`, which is just behind a newline, from the last to the first."""
+def _iter_lines_reversed(handle: int, end: int) -> Iterator[bytes]:
+    """Yield the lines before `end` from last to first. `end` must directly follow a newline."""
     rest = b""
     while end > 0:
         start = max(0, end - _BLOCK_BYTES)
-        first, *lines = (_at(handle, start, end - start) + rest).split(b"\n")
+        first, *lines = (_read_at(handle, start, end - start) + rest).split(b"\n")
         yield from (line for line in reversed(lines) if line)
         rest, end = first, start
         if len(rest) > WITNESS_LINE_BYTES_MAX:
-            raise Corrupt("a line of the witness's file is too long for a note", "see who else writes to it")
+            raise Corrupt(
+                "a line of the witness file is too long for a note", "check whether another program writes to it"
+            )
     if rest:
         yield rest
 
 
-def _at(handle: int, start: int, length: int) -> bytes:
+def _read_at(handle: int, start: int, length: int) -> bytes:
     os.lseek(handle, start, os.SEEK_SET)
     parts = []
     while length > 0 and (part := os.read(handle, length)):
@@ -137,6 +140,8 @@ def _at(handle: int, start: int, length: int) -> bytes:
     return b"".join(parts)
 
 
-def _unwritable(path: Path, error: OSError | ValueError) -> Unavailable:
+def _make_file_error(path: Path, error: OSError | ValueError) -> Unavailable:
     why = error.strerror if isinstance(error, OSError) else "not a path"
-    return Unavailable(f"the witness's file {path} cannot be used ({why})", "see its folder, its owner and the disk")
+    return Unavailable(
+        f"cannot use the witness file {path}: {why}", "check its folder, its permissions and the free disk space"
+    )

@@ -1,7 +1,7 @@
-"""A git repository as a witness: each log's last note is a file in HEAD, its history the commits. Pushing is not ours.
+"""A witness that is a git repository. Each log's last note is a file in HEAD, and earlier notes are in the history.
 
-Git's plumbing writes the commit: no hook and no signing program is run, no filter changes the note, and a bare
-repository will do.
+Cortex commits but never pushes. It uses git's plumbing commands, so no hook or signing program runs, no filter changes
+the note, and a bare repository works too.
 """
 
 import hashlib
@@ -21,11 +21,11 @@ WITNESS_GIT_SECONDS = 30
 
 _FOLDER = "checkpoints"
 _LOCK = "cortex-witness.lock"
-_NO_TRICKS = (
+_SAFE_CONFIG = (
     "-c", f"core.hooksPath={os.devnull}", "-c", "commit.gpgsign=false", "-c", "core.fsmonitor=false",
     "-c", "core.fsync=all",
 )  # fmt: skip
-_WHO = {"NAME": "cortex", "EMAIL": "cortex@localhost"}
+_COMMITTER = {"NAME": "cortex", "EMAIL": "cortex@localhost"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,105 +36,108 @@ class _Repository:
 
 
 @dataclass(frozen=True, slots=True)
-class _Held:
+class _StoredNote:
     blob: str
     note: str
 
 
-def repository_path(origin: str) -> str:
-    """The file of a log inside the repository."""
+def get_note_path(origin: str) -> str:
+    """Return the path of a log's note inside the repository."""
     return f"{_FOLDER}/{hashlib.sha256(origin.encode()).hexdigest()}.note"
 
 
-def last_note(path: Path, origin: str) -> str | None:
-    """The note of a log in HEAD; None where there is none."""
-    repository = _repository(path)
-    held = _held(repository, _head(repository), repository_path(origin))
-    return None if held is None else held.note
+def read_last_note(path: Path, origin: str) -> str | None:
+    repository = _open_repository(path)
+    stored = _read_stored_note(repository, _read_head(repository), get_note_path(origin))
+    return None if stored is None else stored.note
 
 
-def store_note(path: Path, origin: str, note: str, is_news: Callable[[str | None], bool]) -> None:
-    """Commit a note unless `is_news`, which is shown the one in HEAD, says that it is known, or raises.
+def store_note(path: Path, origin: str, note: str, is_newer: Callable[[str | None], bool]) -> None:
+    """Commit a note if `is_newer` returns true for the note in HEAD.
 
-    HEAD moves only if it is still what was looked at.
+    HEAD moves only if it has not changed since it was read.
     """
-    repository, place = _repository(path), repository_path(origin)
+    repository, note_path = _open_repository(path), get_note_path(origin)
     if not repository.bare and (path / _FOLDER).is_symlink():
-        raise Invalid(f"{path / _FOLDER} is a link", "make it a folder of the repository")
-    with _alone(repository):
-        head = _head(repository)
-        held = _held(repository, head, place)
-        if is_news(None if held is None else held.note):
-            held = _Held(_git(repository.path, "hash-object", "-w", "--stdin", given=note), note)
-            commit = _commit(repository, head, place, held.blob, f"checkpoint of {origin}")
-            _git(repository.path, "update-ref", "-m", "cortex: checkpoint", "HEAD", commit, head or "")
-        # Also where nothing is new: whoever was stopped before this left it to the next.
-        if held is not None and not repository.bare:
-            _show(repository, place, held)
+        raise Invalid(f"{path / _FOLDER} is a symbolic link", "replace it with a folder")
+    with _lock_repository(repository):
+        head = _read_head(repository)
+        stored = _read_stored_note(repository, head, note_path)
+        if is_newer(None if stored is None else stored.note):
+            stored = _StoredNote(_run_git(repository.path, "hash-object", "-w", "--stdin", stdin=note), note)
+            commit = _commit(repository, head, note_path, stored.blob, f"checkpoint of {origin}")
+            _run_git(repository.path, "update-ref", "-m", "cortex: checkpoint", "HEAD", commit, head or "")
+        # Do this even if nothing is new, because an earlier run may have been interrupted before this step.
+        if stored is not None and not repository.bare:
+            _update_worktree(repository, note_path, stored)
 
 
 def _commit(repository: _Repository, head: str | None, place: str, blob: str, subject: str) -> str:
-    """A commit of HEAD's tree with one file changed, made in an index of its own."""
+    """Create a commit of HEAD's tree with one file changed, using a temporary index."""
     index = repository.git_dir / f"{_LOCK}.index"
     for left_behind in (index, index.with_name(f"{index.name}.lock")):
         left_behind.unlink(missing_ok=True)
     extra = {"GIT_INDEX_FILE": str(index)}
     try:
         if head is not None:
-            _git(repository.path, "read-tree", head, extra=extra)
-        _git(repository.path, "update-index", "--add", "--cacheinfo", f"100644,{blob},{place}", extra=extra)
-        tree = _git(repository.path, "write-tree", extra=extra)
+            _run_git(repository.path, "read-tree", head, extra=extra)
+        _run_git(repository.path, "update-index", "--add", "--cacheinfo", f"100644,{blob},{place}", extra=extra)
+        tree = _run_git(repository.path, "write-tree", extra=extra)
     finally:
         index.unlink(missing_ok=True)
     parents = ["-p", head] if head is not None else []
-    return _git(repository.path, "commit-tree", tree, *parents, given=f"{subject}\n")
+    return _run_git(repository.path, "commit-tree", tree, *parents, stdin=f"{subject}\n")
 
 
-def _show(repository: _Repository, place: str, held: _Held) -> None:
-    """Bring the work tree along, or the next commit made there by hand would undo the checkpoint."""
+def _update_worktree(repository: _Repository, place: str, stored: _StoredNote) -> None:
+    """Write the note to the working tree and the index. Otherwise the next manual commit would revert it."""
     target = repository.path / place
     try:
         target.parent.mkdir(exist_ok=True)
-        files.replace_whole(target, held.note.encode())
+        files.replace_whole(target, stored.note.encode())
     except OSError as error:
-        raise Unavailable(f"{target} cannot be written ({error.strerror})", "see its folder and the disk") from None
-    _git(repository.path, "update-index", "--add", "--cacheinfo", f"100644,{held.blob},{place}")
+        raise Unavailable(
+            f"cannot write {target}: {error.strerror}", "check its folder and the free disk space"
+        ) from None
+    _run_git(repository.path, "update-index", "--add", "--cacheinfo", f"100644,{stored.blob},{place}")
 
 
-def _repository(path: Path) -> _Repository:
-    told = _git(path, "rev-parse", "--is-bare-repository", "--absolute-git-dir").split("\n")
-    bare = told[0] == "true"
-    git_dir = Path(told[-1])
-    top = git_dir if bare else Path(_git(path, "rev-parse", "--show-toplevel"))
+def _open_repository(path: Path) -> _Repository:
+    lines = _run_git(path, "rev-parse", "--is-bare-repository", "--absolute-git-dir").split("\n")
+    bare = lines[0] == "true"
+    git_dir = Path(lines[-1])
+    top = git_dir if bare else Path(_run_git(path, "rev-parse", "--show-toplevel"))
     if not top.samefile(path):
-        # A folder somewhere inside a project would get that project's history.
-        raise Invalid(f"{path} lies inside the repository {top}", "give the repository itself, or `git init` there")
+        # Otherwise the checkpoints would be committed to the history of the enclosing project.
+        raise Invalid(
+            f"{path} is inside the repository {top}", "pass the repository's root, or run `git init` in that folder"
+        )
     return _Repository(path, git_dir, bare)
 
 
-def _head(repository: _Repository) -> str | None:
-    """The commit of HEAD; None in a repository without one."""
-    return _git(repository.path, "rev-parse", "--verify", "-q", "HEAD^{commit}", fine=(0, 1)) or None
+def _read_head(repository: _Repository) -> str | None:
+    """Return the commit id of HEAD, or None if the repository has no commits."""
+    return _run_git(repository.path, "rev-parse", "--verify", "-q", "HEAD^{commit}", ok_codes=(0, 1)) or None
 
 
-def _held(repository: _Repository, head: str | None, place: str) -> _Held | None:
+def _read_stored_note(repository: _Repository, head: str | None, place: str) -> _StoredNote | None:
     if head is None:
         return None
-    entry = _git(repository.path, "ls-tree", "-l", "--full-tree", head, "--", place).split()
+    entry = _run_git(repository.path, "ls-tree", "-l", "--full-tree", head, "--", place).split()
     if not entry:
         return None
     if entry[1] != "blob" or int(entry[3]) > limits.NOTE_BYTES_MAX:
-        raise Corrupt(f"{place} in {repository.path} is no note", "restore the file from its history")
-    return _Held(entry[2], _git(repository.path, "cat-file", "blob", entry[2], strip=False))
+        raise Corrupt(f"{place} in {repository.path} is not a valid note", "restore the file from its history")
+    return _StoredNote(entry[2], _run_git(repository.path, "cat-file", "blob", entry[2], strip=False))
 
 
 @contextmanager
-def _alone(repository: _Repository) -> Iterator[None]:
+def _lock_repository(repository: _Repository) -> Iterator[None]:
     lock = repository.git_dir / _LOCK
     try:
         handle = os.open(lock, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
-        raise Unavailable(f"{lock} cannot be made ({error.strerror})", "make the repository writable") from None
+        raise Unavailable(f"cannot create {lock}: {error.strerror}", "make the repository writable") from None
     try:
         with locked(handle, lock):
             yield
@@ -142,44 +145,44 @@ def _alone(repository: _Repository) -> Iterator[None]:
         os.close(handle)
 
 
-def _git(
+def _run_git(
     path: Path,
     *words: str,
-    given: str = "",
+    stdin: str = "",
     extra: Mapping[str, str] | None = None,
-    fine: tuple[int, ...] = (0,),
+    ok_codes: tuple[int, ...] = (0,),
     strip: bool = True,
 ) -> str:
-    """What git answers. Only our own words are its arguments; what it says when it fails is passed on."""
+    """Run git and return its output. If git fails, the error includes its message."""
     try:
-        done = subprocess.run(  # noqa: S603 - our own words and paths, no shell
-            ["git", *_NO_TRICKS, "-C", str(path), *words],  # noqa: S607 - git is found as its user finds it
-            input=given.encode(),
+        process = subprocess.run(  # noqa: S603  # fixed arguments and paths, no shell
+            ["git", *_SAFE_CONFIG, "-C", str(path), *words],  # noqa: S607  # use the git on the user's PATH
+            input=stdin.encode(),
             capture_output=True,
             check=False,
             timeout=WITNESS_GIT_SECONDS,
-            env=_environment() | dict(extra or {}),
+            env=_build_environment() | dict(extra or {}),
         )
     except subprocess.TimeoutExpired:
-        raise Unavailable(f"git in {path} took over {WITNESS_GIT_SECONDS} s", "see what holds it up") from None
+        raise Unavailable(f"git in {path} took over {WITNESS_GIT_SECONDS} s", "check what is blocking git") from None
     except (OSError, ValueError) as error:
-        raise Unavailable(f"git cannot be run ({error})", "install git, or name another witness") from None
-    if done.returncode not in fine:
-        said = " ".join(done.stderr.decode(errors="replace").split())[: limits.WITNESS_SAID_CHARS]
-        raise Unavailable(f"git {words[0]} in {path} failed ({said!a})", "see `git status` there")
+        raise Unavailable(f"cannot run git: {error}", "install git, or use another witness") from None
+    if process.returncode not in ok_codes:
+        stderr = " ".join(process.stderr.decode(errors="replace").split())[: limits.WITNESS_SAID_CHARS]
+        raise Unavailable(f"git {words[0]} in {path} failed ({stderr!a})", "run `git status` in that folder")
     try:
-        answer = done.stdout.decode()
+        output = process.stdout.decode()
     except UnicodeDecodeError:
-        raise Corrupt(f"git {words[0]} in {path} gave no text", "restore the file from its history") from None
-    return answer.strip() if strip else answer
+        raise Corrupt(f"git {words[0]} in {path} returned invalid UTF-8", "restore the file from its history") from None
+    return output.strip() if strip else output
 
 
-def _environment() -> dict[str, str]:
-    """Ours without what git hands to the programs it runs: inside a hook it names another repository."""
-    kept = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
-    told = {f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in _WHO.items()}
+def _build_environment() -> dict[str, str]:
+    """Return the environment without inherited GIT_* variables, which point to another repository inside a hook."""
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
+    identity = {f"GIT_{role}_{name}": value for role in ("AUTHOR", "COMMITTER") for name, value in _COMMITTER.items()}
     return (
-        kept
-        | told
+        inherited
+        | identity
         | {"GIT_TERMINAL_PROMPT": "0", "GIT_OPTIONAL_LOCKS": "0", "GIT_NO_REPLACE_OBJECTS": "1", "LC_ALL": "C"}
     )

@@ -1,11 +1,11 @@
-"""When a checkpoint was there already, as a timestamp authority says it (RFC 3161): asked over HTTP, checked offline.
+"""RFC 3161 timestamps, which prove that a checkpoint existed at a time. They are fetched over HTTP and checked offline.
 
-The authority signs SHA-256 of the note's text together with its own time. What is kept, as `external_proof` of the
-checkpoint, is its answer byte for byte, so that `openssl ts -verify -data NOTE -in ANSWER -CAfile ROOTS` checks it too.
+The authority signs the SHA-256 of the note together with its own time. Its response is stored unchanged as the
+checkpoint's `external_proof`, so `openssl ts -verify -data NOTE -in RESPONSE -CAfile ROOTS` can check it too.
 
-Needs the extra `timestamps` (rfc3161-client), imported on first use. That library verifies the signature and the chain
-from the certificates in the answer up to the given roots, as of the time that is asserted. It asks nobody whether a
-certificate was revoked, and it reads strict DER: an answer whose certificates are not sorted is refused.
+This module needs the `timestamps` extra (rfc3161-client), which is imported on first use. That library verifies the
+signature and the certificate chain up to the trusted roots, as of the asserted time. It does not check revocation. It
+requires strict DER, so it rejects a response whose certificates are not sorted.
 """
 
 import hashlib
@@ -46,82 +46,87 @@ class TimestampReply:
 
 
 def request(note: bytes) -> bytes:
-    """A question for any authority: SHA-256 of `note`, a new nonce, and that the certificate is to be in the answer."""
-    return _question(note).as_bytes()
+    """Build a timestamp request with the SHA-256 of `note` and a new nonce, asking for the certificate too."""
+    return _build_query(note).as_bytes()
 
 
 def request_timestamp(url: str, note: bytes) -> bytes:
-    """The answer of the authority at `url`, to be kept: granted and for this note, its signature not yet checked."""
-    authority = _shown(url)
-    question = _question(note)
-    answer = _asked(url, authority, question.as_bytes())
+    """Fetch a timestamp from `url`. Check that it was granted for this note, but do not verify its signature."""
+    authority = _describe_authority(url)
+    query = _build_query(note)
+    token = _post_query(url, authority, query.as_bytes())
     try:
-        told = _decoded(answer)
-        _check_imprint(told, note)
+        response = _decode_response(token)
+        _check_imprint(response, note)
     except Corrupt as error:
-        raise Unavailable(f"{authority} gave {error.message}", "see whether it is an RFC 3161 authority") from None
-    if told.tst_info.nonce != question.nonce:
-        raise Unavailable(f"{authority} answered another question", "do not use this authority")
-    return answer
+        raise Unavailable(
+            f"{authority} returned an unusable response: {error.message}", "check that it is an RFC 3161 authority"
+        ) from None
+    if response.tst_info.nonce != query.nonce:
+        raise Unavailable(f"{authority} returned a timestamp with the wrong nonce", "do not use this authority")
+    return token
 
 
 def check(token: bytes, note: bytes, roots_pem: bytes) -> TimestampReply:
-    """What an authority under one of the roots says of `note`. Raises Corrupt with what is wrong."""
-    library: Any = _library("rfc3161_client")
-    roots = _roots(roots_pem)
-    told = _decoded(token)
-    _check_imprint(told, note)
-    by = _signer(told)
+    """Verify a timestamp of `note` against the root certificates. Raises Corrupt if it is invalid."""
+    library: Any = _import_extra("rfc3161_client")
+    roots = _load_roots(roots_pem)
+    response = _decode_response(token)
+    _check_imprint(response, note)
+    certificate = _find_signer(response)
     try:
-        library.VerifierBuilder(roots=roots).build().verify(told, hashlib.sha256(note).digest())
-        at = times.canonical(told.tst_info.gen_time)
-    except (library.VerificationError, *_damage(), Invalid) as error:
-        raise Corrupt(f"a timestamp that does not verify: {_reason(error)}", _doubt) from None
-    return TimestampReply(at, _line(by.subject.rfc4514_string()))
+        library.VerifierBuilder(roots=roots).build().verify(response, hashlib.sha256(note).digest())
+        at = times.canonical(response.tst_info.gen_time)
+    except (library.VerificationError, *_list_certificate_errors(), Invalid) as error:
+        raise Corrupt(f"the timestamp does not verify: {_extract_reason(error)}", _UNVERIFIED_HINT) from None
+    return TimestampReply(at, _sanitize(certificate.subject.rfc4514_string()))
 
 
-_doubt = "do not rely on its time, or give the root certificates of the authority that made it"
+_UNVERIFIED_HINT = "do not rely on its time, or pass the root certificates of the authority that issued it"
 
 
-def _library(name: str) -> Any:
-    """A module of the extra."""
+def _import_extra(name: str) -> Any:
+    """Import a module of the `timestamps` extra."""
     try:
         return importlib.import_module(name)
     except ImportError:
         raise Unavailable("timestamps need the package rfc3161-client", INSTALL_HINT) from None
 
 
-def _question(note: bytes) -> "TimeStampRequest":
+def _build_query(note: bytes) -> "TimeStampRequest":
     if not note:
-        raise Invalid("an empty note", "give the text of a checkpoint")
-    library = _library("rfc3161_client")
+        raise Invalid("the note is empty", "pass the text of a checkpoint")
+    library = _import_extra("rfc3161_client")
     builder = library.TimestampRequestBuilder(note, library.HashAlgorithm.SHA256, nonce=True, cert_req=True)
     built: TimeStampRequest = builder.build()
     return built
 
 
-def _decoded(token: bytes) -> "TimeStampResponse":
-    """A granted answer. Raises Corrupt for one that is refused, in another form, or too long."""
+def _decode_response(token: bytes) -> "TimeStampResponse":
+    """Decode a granted response. Raises Corrupt if it is a rejection, malformed or too large."""
     if len(token) > TIMESTAMP_BYTES_MAX:
         raise Corrupt(
-            f"a timestamp of {len(token)} bytes", f"at most {TIMESTAMP_BYTES_MAX} are read (TIMESTAMP_BYTES_MAX)"
+            f"the timestamp is too large: {len(token)} bytes",
+            f"the limit is {TIMESTAMP_BYTES_MAX} (TIMESTAMP_BYTES_MAX)",
         )
     try:
-        told: TimeStampResponse = _library("rfc3161_client").decode_timestamp_response(token)
-        status, said, _ = told.status, told.status_string, told.as_bytes()
+        response: TimeStampResponse = _import_extra("rfc3161_client").decode_timestamp_response(token)
+        status, status_text, _ = response.status, response.status_string, response.as_bytes()
     except ValueError as error:
-        raise Corrupt(f"what is no timestamp ({_line(error)})", "take it as the authority gave it") from None
+        raise Corrupt(
+            f"malformed timestamp ({_sanitize(error)})", "use it exactly as the authority returned it"
+        ) from None
     if status == _GRANTED_WITH_CHANGES:
-        return _decoded(_mark_granted(token))
+        return _decode_response(_mark_granted(token))
     if status != _GRANTED:
-        raise Corrupt(f"a timestamp that was not granted (status {status} {_line(said or '')})", "ask again")
-    return told
+        raise Corrupt(f"the timestamp was not granted (status {status} {_sanitize(status_text or '')})", "try again")
+    return response
 
 
 def _mark_granted(token: bytes) -> bytes:
-    """A well-formed answer with its status set to 0, the only one that the library verifies. The status is not signed.
+    """Set the unsigned status of a well-formed response to 0, the only status that the library verifies.
 
-    RFC 3161, 2.4.2: status 1 carries a token too. Its hash, nonce and signature are checked like any other's.
+    RFC 3161, 2.4.2: status 1 carries a token too. Its hash, nonce and signature are checked as usual.
     """
     at = 0
     for _ in ("TimeStampResp", "PKIStatusInfo", "PKIStatus"):  # skip each one's DER tag and length
@@ -130,50 +135,63 @@ def _mark_granted(token: bytes) -> bytes:
     return token[:at] + bytes([_GRANTED]) + token[at + 1 :]
 
 
-def _check_imprint(told: "TimeStampResponse", note: bytes) -> None:
+def _check_imprint(response: "TimeStampResponse", note: bytes) -> None:
     try:
-        imprint = told.tst_info.message_imprint
+        imprint = response.tst_info.message_imprint
         kind, hashed = imprint.hash_algorithm.dotted_string, imprint.message
     except ValueError as error:
-        raise Corrupt(f"what is no timestamp ({_line(error)})", "take it as the authority gave it") from None
+        raise Corrupt(
+            f"malformed timestamp ({_sanitize(error)})", "use it exactly as the authority returned it"
+        ) from None
     if kind != _SHA256:
-        raise Corrupt(f"a timestamp over the hash {kind}, not SHA-256", "ask an authority that knows SHA-256")
+        raise Corrupt(
+            f"the timestamp uses the hash algorithm {kind}, not SHA-256", "use an authority that supports SHA-256"
+        )
     if hashed != hashlib.sha256(note).digest():
-        raise Corrupt("a timestamp of another note", "give the note that it was asked for")
+        raise Corrupt("the timestamp belongs to another note", "pass the note that it was requested for")
 
 
-def _signer(told: "TimeStampResponse") -> "Certificate":
-    """The one certificate in the answer that its signature names.
+def _find_signer(response: "TimeStampResponse") -> "Certificate":
+    """Return the only certificate in the response that matches its signature.
 
-    With two of the same issuer and number, the signature may be checked with one and the name read from the other.
+    If two had the same issuer and serial number, the signature could be checked with one and the name read from the
+    other.
     """
-    load = _library("cryptography.x509").load_der_x509_certificate
+    load = _import_extra("cryptography.x509").load_der_x509_certificate
     try:
-        infos = [(info.issuer, info.serial_number) for info in told.signed_data.signer_infos]
-        held: list[Certificate] = [load(raw) for raw in told.signed_data.certificates]
-        named = [found for found in held if (found.issuer, found.serial_number) in infos]
-    except _damage() as error:
-        raise Corrupt(f"a timestamp with a damaged certificate ({_line(error)})", _doubt) from None
-    if len(infos) != 1 or len(named) != 1:
-        raise Corrupt(f"a timestamp of {len(infos)} signatures and {len(named)} certificates for them", _doubt)
-    return named[0]
+        infos = [(info.issuer, info.serial_number) for info in response.signed_data.signer_infos]
+        certificates: list[Certificate] = [load(raw) for raw in response.signed_data.certificates]
+        matching = [
+            certificate for certificate in certificates if (certificate.issuer, certificate.serial_number) in infos
+        ]
+    except _list_certificate_errors() as error:
+        raise Corrupt(f"the timestamp has a damaged certificate ({_sanitize(error)})", _UNVERIFIED_HINT) from None
+    if len(infos) != 1 or len(matching) != 1:
+        raise Corrupt(
+            f"the timestamp must have one signature and one matching certificate, not {len(infos)} and {len(matching)}",
+            _UNVERIFIED_HINT,
+        )
+    return matching[0]
 
 
-def _roots(pem: bytes) -> "list[Certificate]":
-    most = limits.TIMESTAMP_ROOTS_BYTES_MAX
-    if len(pem) > most:
-        raise Invalid(f"root certificates of {len(pem)} bytes", f"at most {most} are read (TIMESTAMP_ROOTS_BYTES_MAX)")
+def _load_roots(pem: bytes) -> "list[Certificate]":
+    max_bytes = limits.TIMESTAMP_ROOTS_BYTES_MAX
+    if len(pem) > max_bytes:
+        raise Invalid(
+            f"the root certificates are too large: {len(pem)} bytes",
+            f"the limit is {max_bytes} (TIMESTAMP_ROOTS_BYTES_MAX)",
+        )
     try:
-        found: list[Certificate] = _library("cryptography.x509").load_pem_x509_certificates(pem)
-    except _damage() as error:
-        raise Invalid(f"no root certificates ({_line(error)})", "give them as PEM") from None
-    return found
+        roots: list[Certificate] = _import_extra("cryptography.x509").load_pem_x509_certificates(pem)
+    except _list_certificate_errors() as error:
+        raise Invalid(f"cannot read the root certificates ({_sanitize(error)})", "pass them in PEM format") from None
+    return roots
 
 
-def _damage() -> tuple[type[Exception], ...]:
-    """What is raised for certificates in another form than theirs."""
-    x509 = _library("cryptography.x509")
-    # The last two for a name whose text is of a kind that names do not have.
+def _list_certificate_errors() -> tuple[type[Exception], ...]:
+    """Return the exception types that a malformed certificate raises."""
+    x509 = _import_extra("cryptography.x509")
+    # The last two are raised for a name with an unsupported string type.
     return (
         ValueError,
         x509.InvalidVersion,
@@ -184,40 +202,48 @@ def _damage() -> tuple[type[Exception], ...]:
     )
 
 
-def _reason(error: Exception) -> str:
-    """What OpenSSL found, without the places in its source that are reported with it."""
-    return _line(", ".join(_REASON.findall(str(error))) or error)
+def _extract_reason(error: Exception) -> str:
+    """Return OpenSSL's reason for an error, without its source locations."""
+    return _sanitize(", ".join(_REASON.findall(str(error))) or error)
 
 
-def _line(said: object) -> str:
-    """What others wrote, on one line and within bounds."""
-    text = "".join(each if each.isprintable() else "?" for each in str(said)[:TIMESTAMP_NAME_CHARS])
-    return text.strip() or type(said).__name__
+def _sanitize(untrusted: object) -> str:
+    """Reduce untrusted text to one printable line of limited length."""
+    text = "".join(each if each.isprintable() else "?" for each in str(untrusted)[:TIMESTAMP_NAME_CHARS])
+    return text.strip() or type(untrusted).__name__
 
 
-def _shown(url: str) -> str:
-    """Who is asked, to be told. Raises Invalid for a URL that cannot be asked, without it: some hold a password."""
+def _describe_authority(url: str) -> str:
+    """Name the authority for messages. The error for an invalid URL omits the URL, which may contain a password."""
     host = http_post.host_of(url)
     if host is None:
-        raise Invalid("the authority's URL is none that can be asked", "give http:// or https:// and no password")
+        raise Invalid("invalid URL for the timestamp authority", "use an http:// or https:// URL without a password")
     return f"the timestamp authority at {host}"
 
 
-def _asked(url: str, authority: str, question: bytes) -> bytes:
-    most, seconds = TIMESTAMP_BYTES_MAX, TIMESTAMP_SECONDS
-    answer = http_post.post(url, question, kind=_QUERY, most=most, seconds=seconds)
-    match answer:
+def _post_query(url: str, authority: str, query: bytes) -> bytes:
+    max_bytes, seconds = TIMESTAMP_BYTES_MAX, TIMESTAMP_SECONDS
+    response = http_post.post(url, query, kind=_QUERY, most=max_bytes, seconds=seconds)
+    match response:
         case HttpFailure(kind="large"):
-            raise Unavailable(f"{authority} returned more than {most} bytes", "see whether it is an RFC 3161 authority")
+            raise Unavailable(
+                f"{authority} returned more than {max_bytes} bytes", "check that it is an RFC 3161 authority"
+            )
         case HttpFailure(kind="slow"):
             raise Unavailable(
-                f"{authority} did not answer within {seconds} s", "try again, or ask another", TIMESTAMP_RETRY_MS
+                f"{authority} did not answer within {seconds} s",
+                "try again, or use another authority",
+                TIMESTAMP_RETRY_MS,
             )
         case HttpFailure():
-            told = f"{authority} cannot be reached ({answer.why})"
-            raise Unavailable(told, "see whether it runs, and its URL", TIMESTAMP_RETRY_MS)
-    if answer.status != HTTPStatus.OK:
-        passing = answer.status == HTTPStatus.TOO_MANY_REQUESTS or answer.status >= HTTPStatus.INTERNAL_SERVER_ERROR
-        hint = "see its URL; no redirect is followed"
-        raise Unavailable(f"{authority} answers {answer.status}", hint, TIMESTAMP_RETRY_MS if passing else None)
-    return answer.body
+            message = f"cannot reach {authority}: {response.why}"
+            raise Unavailable(message, "check the URL, and that the service is running", TIMESTAMP_RETRY_MS)
+    if response.status != HTTPStatus.OK:
+        is_transient = (
+            response.status == HTTPStatus.TOO_MANY_REQUESTS or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+        )
+        hint = "check the URL; redirects are not followed"
+        raise Unavailable(
+            f"{authority} returned status {response.status}", hint, TIMESTAMP_RETRY_MS if is_transient else None
+        )
+    return response.body

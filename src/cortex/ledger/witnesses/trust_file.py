@@ -1,6 +1,7 @@
-"""Trust files: which logs a witness knows. The lines that are for verifiers (C2SP tlog-policy) are passed over.
+"""The parser for trust files, which list the logs that a witness accepts.
 
-`verify.py` reads all of them; what `cortex vote-ledger checkpoint` prints for them is read here too.
+Lines meant for verifiers (C2SP tlog-policy) are ignored here, and only `verify.py` reads them. The output of `cortex
+vote-ledger checkpoint` is therefore a valid trust file.
 """
 
 import re
@@ -19,47 +20,49 @@ _OTHER_LINES = ("genesis", "witness", "group", "quorum", "threshold")
 
 @dataclass(frozen=True, slots=True)
 class TrustedKey:
-    """A key of a log that is believed, by the log's origin."""
+    """A trusted signing key of a log. `name` is the log's origin."""
 
     name: str
     vkey: str
 
 
 def parse_logs(text: str) -> tuple[TrustedKey, ...]:
-    """The logs that a trust file names; its other lines are passed over. Raises Invalid naming the line."""
+    """Return the logs in a trust file, ignoring its other lines. Raises Invalid with the line number."""
     if len(text) > limits.TRUST_FILE_BYTES_MAX:
-        raise Invalid(f"a trust file of {len(text)} characters", f"at most {limits.TRUST_FILE_BYTES_MAX} are read")
+        raise Invalid(
+            f"the trust file is too long: {len(text)} characters", f"the limit is {limits.TRUST_FILE_BYTES_MAX}"
+        )
     logs: list[TrustedKey] = []
     known: set[tuple[str, bytes]] = set()
     for number, line in enumerate(text.split("\n"), start=1):
         try:
-            words = _words(line)
+            words = _split_words(line)
             if words and words[0] == "log":
-                logs.append(_log(words[1:], known))
+                logs.append(_parse_log_line(words[1:], known))
             elif words and words[0] not in _OTHER_LINES:
                 lines = ", ".join(("log", *_OTHER_LINES))
-                raise Invalid(f"{ascii(words[0])[:80]} begins no line of a trust file", f"the lines are {lines}")
+                raise Invalid(f"unknown keyword {ascii(words[0])[:80]}", f"start each line with one of: {lines}")
         except Invalid as error:
             raise Invalid(f"line {number}: {error.message}", error.hint) from None
     return tuple(logs)
 
 
-def _words(line: str) -> list[str]:
-    """The words of a line; none of a blank line and of a comment."""
+def _split_words(line: str) -> list[str]:
+    """Split a line into words. A blank line or a comment has none."""
     control = _CONTROL.search(line)
     if control is not None:
-        raise Invalid(f"U+{ord(control[0]):04X}", "lines end in a newline alone; use spaces and tabs")
+        raise Invalid(f"U+{ord(control[0]):04X}", f"unexpected control character U+{ord(control[0]):04X}")
     stripped = line.strip(" \t")
     return [] if not stripped or stripped.startswith("#") else _BLANK.split(stripped)
 
 
-def _log(words: list[str], known: set[tuple[str, bytes]]) -> TrustedKey:
+def _parse_log_line(words: list[str], known: set[tuple[str, bytes]]) -> TrustedKey:
     if len(words) not in {1, 2}:
-        raise Invalid(f"{len(words)} words after the first", "the form is log <vkey> [<url>]")
+        raise Invalid(f"expected 1 or 2 words after `log`, got {len(words)}", "the form is log <vkey> [<url>]")
     key = checkpoints.parse_vkey(words[0])
-    # A node signs each of its logs, which are other origins, with one key.
+    # A node signs all its logs with one key, so only the same key under the same origin is a duplicate.
     if (key.name, key.public) in known:
-        raise Invalid("a key that is named above", "name each key once")
+        raise Invalid("duplicate key", "list each key once")
     if len(known) >= TRUST_NAMES_MAX:
         raise Invalid(f"more than {TRUST_NAMES_MAX} logs", "split the file")
     known.add((key.name, key.public))

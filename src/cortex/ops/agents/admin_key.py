@@ -1,4 +1,4 @@
-"""Operations on the admin key of the votes log: look at it, put it under a passphrase, put a new one in its place."""
+"""Operations on the admin key of the votes log: show, lock, unlock and rotate it."""
 
 import asyncio
 from typing import Annotated, Any
@@ -21,18 +21,18 @@ from cortex.votes.log import Log
 
 
 class AdminStatus(Struct, frozen=True, kw_only=True):
-    """The admin key of the votes log, and the file that holds its private half here."""
+    """The admin key of the votes log, and the local file that holds the private key."""
 
     origin: str
-    admin: Annotated[str, Meta(description="The public key that is the log's admin key.")]
+    admin: Annotated[str, Meta(description="The public admin key, as recorded in the log.")]
     path: str
-    state: Annotated[str, Meta(description="absent, plain, or locked by a passphrase.")]
-    public: Annotated[str | None, Meta(description="Public half of the key in the file; null where it is locked.")]
+    state: Annotated[str, Meta(description="absent, plain, or locked with a passphrase.")]
+    public: Annotated[str | None, Meta(description="The public key of the key file; null if it is locked.")]
     in_force: Annotated[bool | None, Meta(description="Whether the file holds the log's admin key; null if unknown.")]
-    rotating: Annotated[bool, Meta(description="Whether a rotation was begun and not finished.")]
+    rotating: Annotated[bool, Meta(description="Whether a rotation was started but not finished.")]
     kept: Annotated[
         str | None,
-        Meta(description="Where the log's admin key is kept from before a rotation; used when it is needed."),
+        Meta(description="Path of an older key file that holds the log's admin key; used automatically."),
     ] = None
 
 
@@ -50,21 +50,22 @@ class ShowAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     scope="admin",
 )
 async def show(ctx: Context, request: ShowAdmin) -> AdminStatus:
-    """Show the admin key of the votes log: its file, whether it is locked, and whether it is the one in force.
+    """Show the admin key's file and status.
 
-    A locked key is opened only where its passphrase is given.
+    Reports whether the file is locked, and whether it holds the log's current admin key. A locked key is opened only if
+    its passphrase is set.
     """
     log = await ctx.database.read(logs.require_log)
-    return await asyncio.to_thread(_status, ctx, log, signing.admin_file(ctx.settings, log.origin))
+    return await asyncio.to_thread(_read_status, ctx, log, signing.admin_file(ctx.settings, log.origin))
 
 
-def _status(ctx: Context, log: Log, file: AdminKeyFile) -> AdminStatus:
-    state, given = file.state, ctx.settings.admin_passphrase
-    secret = None if given is None else str(given)
-    public = kept = None
+def _read_status(ctx: Context, log: Log, file: AdminKeyFile) -> AdminStatus:
+    state, passphrase = file.state, ctx.settings.admin_passphrase
+    secret = None if passphrase is None else str(passphrase)
+    public = old_key = None
     if state == "plain" or (state == "locked" and secret is not None):
         public = file.open(secret).public
-        kept = None if public == log.admin else file.old_key(log.admin, secret)
+        old_key = None if public == log.admin else file.old_key(log.admin, secret)
     return AdminStatus(
         origin=log.origin,
         admin=log.admin.hex(),
@@ -73,15 +74,15 @@ def _status(ctx: Context, log: Log, file: AdminKeyFile) -> AdminStatus:
         public=None if public is None else public.hex(),
         in_force=None if public is None else public == log.admin,
         rotating=key_rotation.has_next_key(file.path),
-        kept=None if kept is None else str(kept[0]),
+        kept=None if old_key is None else str(old_key[0]),
     )
 
 
 class LockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
-    """Put the admin key under a passphrase."""
+    """Lock the admin key with a passphrase."""
 
 
-# `local`: a file of this machine, and nothing of the log.
+# The order is `local` because this changes a file on this machine, not the log.
 @operation(
     "admin.lock",
     effect="write",
@@ -92,15 +93,16 @@ class LockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     scope="admin",
 )
 async def lock(ctx: Context, request: LockAdmin) -> AdminStatus:
-    """Put the admin key under a passphrase: the setting admin.passphrase, in CORTEX_ADMIN_PASSPHRASE.
+    """Lock the admin key with a passphrase.
 
-    From then on whatever takes the admin key takes the passphrase too.
+    Set the passphrase in CORTEX_ADMIN_PASSPHRASE (the setting admin.passphrase). Every command that uses the admin key
+    then needs it too.
     """
-    return await _reshaped(ctx, locked=True)
+    return await _set_locked(ctx, locked=True)
 
 
 class UnlockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
-    """Take the passphrase from the admin key."""
+    """Remove the passphrase from the admin key."""
 
 
 @operation(
@@ -113,27 +115,30 @@ class UnlockAdmin(Request[AdminStatus], frozen=True, kw_only=True):
     scope="admin",
 )
 async def unlock(ctx: Context, request: UnlockAdmin) -> AdminStatus:
-    """Write the admin key without its passphrase, which CORTEX_ADMIN_PASSPHRASE has to hold."""
-    return await _reshaped(ctx, locked=False)
+    """Remove the passphrase from the admin key.
+
+    Set CORTEX_ADMIN_PASSPHRASE to the current passphrase.
+    """
+    return await _set_locked(ctx, locked=False)
 
 
-async def _reshaped(ctx: Context, *, locked: bool) -> AdminStatus:
+async def _set_locked(ctx: Context, *, locked: bool) -> AdminStatus:
     log = await ctx.database.read(logs.require_log)
     file = signing.admin_file(ctx.settings, log.origin)
     signing.check_here(file)
-    given = ctx.settings.admin_passphrase
-    # What is in the wanted form already is told so by the file, with or without a passphrase.
-    if given is None and file.state == ("plain" if locked else "locked"):
-        raise Forbidden("no passphrase was given", "set CORTEX_ADMIN_PASSPHRASE to it")
+    passphrase = ctx.settings.admin_passphrase
+    # If the key is already in the requested state, `lock` or `unlock` reports that, so no passphrase is needed.
+    if passphrase is None and file.state == ("plain" if locked else "locked"):
+        raise Forbidden("the passphrase is missing", "set CORTEX_ADMIN_PASSPHRASE")
     async with key_rotation.rotation_lock(file.path):
         await key_rotation.finish_admin(ctx, file)
-        await asyncio.to_thread(file.lock if locked else file.unlock, "" if given is None else str(given))
+        await asyncio.to_thread(file.lock if locked else file.unlock, "" if passphrase is None else str(passphrase))
     log = await ctx.database.read(logs.require_log)
-    return await asyncio.to_thread(_status, ctx, log, file)
+    return await asyncio.to_thread(_read_status, ctx, log, file)
 
 
 class AdminChange(Struct, frozen=True, kw_only=True):
-    """The admin key that is in force now, and the entry of the votes log that says so."""
+    """The new admin key, and the entry of the votes log that records it."""
 
     admin: str
     path: str
@@ -144,7 +149,7 @@ class AdminChange(Struct, frozen=True, kw_only=True):
 
 
 class RotateAdmin(Request[AdminChange], frozen=True, kw_only=True):
-    """Put a new admin key in the place of the one in force."""
+    """Replace the admin key with a new one."""
 
 
 @operation(
@@ -157,17 +162,17 @@ class RotateAdmin(Request[AdminChange], frozen=True, kw_only=True):
     scope="admin",
 )
 async def rotate(ctx: Context, request: RotateAdmin) -> AdminChange:
-    """Put a new admin key in the place of the one in force; both sign for it.
+    """Replace the admin key with a new one.
 
-    The old key is kept beside the new one, since a backup of before knows no other. What a crash interrupted is
-    finished when this is called again.
+    Both keys sign the change. The old key is kept next to the new one, because older backups need it. If a rotation is
+    interrupted, run this again to finish it.
     """
     log = await ctx.database.read(logs.require_log)
     file = signing.admin_file(ctx.settings, log.origin)
-    signing.check_here(file)  # before a lock is made beside a key that is not there
+    signing.check_here(file)  # avoid creating a lock file for a missing key
     async with key_rotation.rotation_lock(file.path):
         if await key_rotation.finish_admin(ctx, file):
-            return await ctx.database.read(lambda tx: _rotated(tx, file))
+            return await ctx.database.read(lambda tx: _read_last_rotation(tx, file))
         return await _rotate(ctx, file)
 
 
@@ -180,16 +185,16 @@ async def _rotate(ctx: Context, file: AdminKeyFile) -> AdminChange:
     event = AdminRotated(at=at, id=ctx.new_id(), key=old.public, log=log.origin, new=new.public, v=events.VERSION)
     command = EventsOrdered(at=at, events=(sign(event, old, new),))
 
-    def answer(tx: Tx, applied: list[Applied]) -> AdminChange:
-        return _rotated(tx, file)
+    def build_response(tx: Tx, applied: list[Applied]) -> AdminChange:
+        return _read_last_rotation(tx, file)
 
-    done = await ctx.journal.commit_events(lambda tx: Proposal(command, answer))
+    change = await ctx.journal.commit_events(lambda tx: Proposal(command, build_response))
     await asyncio.to_thread(key_rotation.take_admin, file)
-    return done
+    return change
 
 
-def _rotated(tx: Tx, file: AdminKeyFile) -> AdminChange:
-    """What the log says of the admin key in force, which came there by a rotation."""
+def _read_last_rotation(tx: Tx, file: AdminKeyFile) -> AdminChange:
+    """Return the rotation that installed the current admin key."""
     log = logs.require_log(tx)
     row: Any = tx.execute(
         "SELECT l.id - 1, l.hash, l.timestamp FROM vote_key AS k JOIN vote_ledger AS l ON l.id = k.from_idx + 1"

@@ -29,19 +29,23 @@ class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
 
     name: Name
     trust: (
-        Annotated[Level, Meta(description="standard unless given; untrusted where the admin key is not here.")] | None
+        Annotated[Level, Meta(description="Trust level (default: standard, or untrusted without the admin key).")]
+        | None
     ) = None
     key_out: Annotated[fields.KeyPath, Meta(description="Write the private key to this new file.")] | None = None
-    key: Annotated[fields.KeyPath, Meta(description="Register the key in this file; it stays there.")] | None = None
+    key: (
+        Annotated[fields.KeyPath, Meta(description="Register the existing key in this file, without moving it.")] | None
+    ) = None
     projects: Globs = []
 
     def check(self) -> None:
-        """Raise Invalid for what the field types alone do not say."""
         agent_keys.check_name(self.name)
         refuse_secrets.check_agent(self.name)
         trust_level.check_globs(self.projects)
         if self.key is not None and self.key_out is not None:
-            raise Invalid("both key and key_out are given", "give one: a key that there is, or where to make one")
+            raise Invalid(
+                "key and key_out cannot be used together", "pass key for an existing key, or key_out to create one"
+            )
 
 
 @operation(
@@ -54,31 +58,32 @@ class AddAgent(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
 )
 async def add(ctx: Context, request: AddAgent) -> AgentChange:
-    """Register an agent with a key of its own, which is made unless it is brought along.
+    """Register an agent with its own signing key.
 
-    Where the admin key is at hand the agent gets the trust `standard`, else it is untrusted until an admin vouches
-    for it. Agents that vote unregistered are registered by that, with a key that Cortex keeps.
+    The key is created unless you pass one. If the admin key is available, the agent gets the trust level `standard`.
+    Otherwise it is untrusted until an admin vouches for it. An unregistered agent is registered by its first vote, with
+    a key that Cortex holds.
     """
-    async with registration_notes.votes_log_ready(ctx) as began:
-        done = await _add(ctx, request)
-    return msgspec.structs.replace(done, notes=[*began, *done.notes])
+    async with registration_notes.votes_log_ready(ctx) as first_use_notes:
+        change = await _add(ctx, request)
+    return msgspec.structs.replace(change, notes=[*first_use_notes, *change.notes])
 
 
 async def _add(ctx: Context, request: AddAgent) -> AgentChange:
-    log = await ctx.database.read(lambda tx: _free(tx, request.name))
-    admin = await _voucher(ctx, request.trust)
+    log = await ctx.database.read(lambda tx: _require_unused_name(tx, request.name))
+    admin = await _find_vouching_key(ctx, request.trust)
     if request.key is not None:
         path = fields.path_of(request.key)
-        brought = await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin)
-        return await _register(ctx, request, log, admin, signer(brought, "agent", path))
+        imported = await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin)
+        return await _register(ctx, request, log, admin, signer(imported, "agent", path))
     if request.key_out is not None:
         path = fields.path_of(request.key_out)
     else:
         path = agent_keys.agent_path(ctx.settings.home, log.origin, request.name)
-    # A caller elsewhere never sees a key that stays on the node, and may come to another member next time.
+    # A remote caller never receives this key and may reach another cluster member next time, so derive the key.
     stays_on_node = request.key_out is None and ctx.caller.grant.key is not None
     new = ctx.keyring.derive_key(log.origin, request.name) if stays_on_node else None
-    # One that an attempt left that did not register is used.
+    # Reuse a key that an earlier, failed attempt left behind.
     async with key_creation.load_or_create_key(ctx, log, path, request.name, new) as (key, _):
         return await _register(ctx, request, log, admin, key)
 
@@ -99,32 +104,32 @@ async def _register(
         trust=request.trust or ("untrusted" if admin is None else "standard"),
         v=events.VERSION,
     )
-    told = sign(event, key, *([] if admin is None else [admin]))
-    done = await ctx.journal.commit_events(lambda tx: trust_level.propose(at, told, "registered", key.path))
+    signed = sign(event, key, *([] if admin is None else [admin]))
+    change = await ctx.journal.commit_events(lambda tx: trust_level.propose(at, signed, "registered", key.path))
     ctx.keyring.forget()
-    return done
+    return change
 
 
-def _free(tx: Tx, name: str) -> Log:
-    """The log. Raises Conflict where it has an agent of that name in any case, before a key is made for it."""
+def _require_unused_name(tx: Tx, name: str) -> Log:
+    """Return the log. Raises Conflict if the name is taken, ignoring case, so that no key is created in vain."""
     taken = verdicts.find_agent_like(tx, name)
     if taken is not None:
         raise Conflict(
-            f"there is an agent {taken} already",
-            f"choose another name, or `cortex agent key {taken} --out FILE` adds a key to it",
+            f"agent {taken} already exists",
+            f"choose another name, or add a key to it with `cortex agent key {taken} --out FILE`",
         )
     return logs.require_log(tx)
 
 
-async def _voucher(ctx: Context, trust: str | None) -> EventSigner | None:
-    """The admin key, to vouch with. Raises Forbidden where more than untrusted is asked for and it is not here."""
+async def _find_vouching_key(ctx: Context, trust: str | None) -> EventSigner | None:
+    """Return the admin key, or None if it is not used. Raises Forbidden if `trust` needs it and it is missing."""
     if trust == "untrusted":
         return None
     return await key_rotation.admin_at_hand(ctx) if trust is None else (await key_rotation.current_admin_key(ctx))[1]
 
 
 class AgentSummary(Struct, frozen=True, kw_only=True):
-    """An agent in a list. `weight` is what its next vote weighs, `custody` who keeps its valid keys."""
+    """An agent in a list. `weight` is the weight of its next vote, and `custody` says who holds its valid keys."""
 
     name: str
     level: str
@@ -140,7 +145,7 @@ class AgentList(Struct, frozen=True, kw_only=True):
 
     origin: str | None
     agents: list[AgentSummary]
-    next: Annotated[str | None, Meta(description="`cursor` of the next page.")]
+    next: Annotated[str | None, Meta(description="The `cursor` for the next page.")]
 
 
 class ListAgents(Request[AgentList], frozen=True, kw_only=True):
@@ -149,7 +154,8 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
     limit: fields.Limit = limits.PAGE_DEFAULT
     cursor: (
         Annotated[
-            str, fields.pattern(fields.AGENT, "`next` of the page before as it was", "`next` of the page before.")
+            str,
+            fields.pattern(fields.AGENT, "the unchanged `next` of the previous page", "`next` from the previous page."),
         ]
         | None
     ) = None
@@ -167,11 +173,11 @@ class ListAgents(Request[AgentList], frozen=True, kw_only=True):
     confined=True,
 )
 async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
-    """List the agents that vote: how far each is trusted, its reputation, and what its next vote weighs."""
+    """List agents with their trust, reputation and vote weight."""
     now = ctx.now()
     within, patterns = ctx.reach.condition("p.name")
-    # Who sees some projects is shown those that voted there.
-    there = (
+    # A caller that may access only some projects sees only the agents that voted in them.
+    voted_in_projects = (
         "AND EXISTS (SELECT 1 FROM vote_current AS c JOIN fact AS f ON f.id = c.fact"
         f" JOIN project AS p ON p.id = f.project_id WHERE c.agent = name AND {within})"
     )
@@ -181,19 +187,21 @@ async def list_agents(ctx: Context, request: ListAgents) -> AgentList:
         if log is None:
             return AgentList(origin=None, agents=[], next=None)
         rows: list[Any] = tx.execute(
-            f"SELECT name FROM vote_agent WHERE name > :after {there if ctx.reach.limited else ''}"
+            f"SELECT name FROM vote_agent WHERE name > :after {voted_in_projects if ctx.reach.limited else ''}"
             " ORDER BY name LIMIT :most",
             {**patterns, "after": request.cursor or "", "most": request.limit + 1},
         ).fetchall()
         names = [name for (name,) in rows[: request.limit]]
-        more = names[-1] if len(rows) > request.limit else None
-        return AgentList(origin=log.origin, agents=[_summary(ctx, tx, log, name, now) for name in names], next=more)
+        next_cursor = names[-1] if len(rows) > request.limit else None
+        return AgentList(
+            origin=log.origin, agents=[_summarize_agent(ctx, tx, log, name, now) for name in names], next=next_cursor
+        )
 
     return await ctx.database.read(run)
 
 
-def _votes(tx: Tx, name: str, reach: ProjectAccess) -> int:
-    """How many votes of an agent count: on the newest revision of facts in reach, not withdrawn nor revoked."""
+def _count_votes(tx: Tx, name: str, reach: ProjectAccess) -> int:
+    """Count an agent's effective votes: on current revisions in accessible projects, and not withdrawn or revoked."""
     within, patterns = reach.condition("p.name")
     return integer(
         tx,
@@ -206,22 +214,22 @@ def _votes(tx: Tx, name: str, reach: ProjectAccess) -> int:
     )
 
 
-def _summary(ctx: Context, tx: Tx, log: Log, name: str, now: str) -> AgentSummary:
-    found = standing.agent(tx, log, name, now)
+def _summarize_agent(ctx: Context, tx: Tx, log: Log, name: str, now: str) -> AgentSummary:
+    agent = standing.agent(tx, log, name, now)
     custodies = [key.custody for key in keys_of(tx, name) if key.until is None]
     return AgentSummary(
         name=name,
-        level=found.level,
-        reputation=found.reputation,
-        weight=found.weight,
-        votes=_votes(tx, name, ctx.reach),
+        level=agent.level,
+        reputation=agent.reputation,
+        weight=agent.weight,
+        votes=_count_votes(tx, name, ctx.reach),
         keys=len(custodies),
         custody="both" if len(set(custodies)) > 1 else next(iter(custodies), None),
     )
 
 
 class AgentView(Struct, frozen=True, kw_only=True):
-    """An agent with its keys, and what it takes to sign for this log elsewhere (docs/agents.md)."""
+    """An agent, its keys, and the values needed to sign events for this log on another machine (docs/agents.md)."""
 
     name: str
     level: str
@@ -232,13 +240,13 @@ class AgentView(Struct, frozen=True, kw_only=True):
     registered: str
     votes: int
     keys: list[ShownKey]
-    key_here: Annotated[str | None, Meta(description="agent or server: who keeps its key on this machine, if any.")]
-    log: Annotated[str, Meta(description="Origin of the votes log: `log` of each event.")]
+    key_here: Annotated[str | None, Meta(description="Custody of its key on this machine, if any: agent or server.")]
+    log: Annotated[str, Meta(description="Origin of the votes log; the `log` field of each event.")]
     entries: Annotated[int, Meta(description="Length of the votes log.")]
-    at: Annotated[str, Meta(description="Time of its last entry.")]
-    admin: Annotated[str, Meta(description="The admin key in force.")]
+    at: Annotated[str, Meta(description="Time of the log's last entry.")]
+    admin: Annotated[str, Meta(description="The current admin key.")]
     vkey: Annotated[str, Meta(description="The key that signs checkpoints and promises.")]
-    policy: Annotated[dict[str, Any], Meta(description="The rules in force.")]
+    policy: Annotated[dict[str, Any], Meta(description="The current voting policy.")]
 
 
 class ShowAgent(Request[AgentView], frozen=True, kw_only=True):
@@ -258,25 +266,25 @@ class ShowAgent(Request[AgentView], frozen=True, kw_only=True):
     http=("GET /v1/agents/{name}",),
 )
 async def show(ctx: Context, request: ShowAgent) -> AgentView:
-    """Show one agent: its standing, every key that it ever had, and the log that its signatures are for."""
+    """Show an agent's reputation, all its keys, and the log it signs for."""
     now = ctx.now()
 
     def run(tx: Tx) -> AgentView:
         log = logs.get_log(tx)
         if log is None:
-            raise NotFound(f"there is no agent {request.name}", "`cortex agent add` registers one")
-        found = standing.agent(tx, log, request.name, now)
+            raise NotFound(f"unknown agent {request.name}", "register it with `cortex agent add`")
+        agent = standing.agent(tx, log, request.name, now)
         return AgentView(
-            name=found.name,
-            level=found.level,
-            reputation=found.reputation,
-            weight=found.weight,
-            evidence_for=found.evidence_for,
-            evidence_against=found.evidence_against,
-            registered=found.since,
-            votes=_votes(tx, request.name, ctx.reach),
+            name=agent.name,
+            level=agent.level,
+            reputation=agent.reputation,
+            weight=agent.weight,
+            evidence_for=agent.evidence_for,
+            evidence_against=agent.evidence_against,
+            registered=agent.since,
+            votes=_count_votes(tx, request.name, ctx.reach),
             keys=keys_of(tx, request.name),
-            key_here=_custody_here(ctx, log, request.name),
+            key_here=_find_local_custody(ctx, log, request.name),
             log=log.origin,
             entries=log.size,
             at=log.ts,
@@ -288,6 +296,6 @@ async def show(ctx: Context, request: ShowAgent) -> AgentView:
     return await ctx.database.read(run)
 
 
-def _custody_here(ctx: Context, log: Log, name: str) -> str | None:
-    held = ctx.keyring.key_for(log.origin, name)
-    return None if held is None else held.custody
+def _find_local_custody(ctx: Context, log: Log, name: str) -> str | None:
+    key = ctx.keyring.key_for(log.origin, name)
+    return None if key is None else key.custody

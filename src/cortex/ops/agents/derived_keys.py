@@ -1,4 +1,4 @@
-"""Keys that a node makes for agents are derived from its cluster's secret, so that every member can sign with them."""
+"""Agent keys that a node derives from the cluster's secret, so that every member can sign with them."""
 
 import asyncio
 from pathlib import Path
@@ -30,7 +30,7 @@ async def restore_derived_key(ctx: Context, origin: str, name: str) -> None:
 
 
 async def is_derived(ctx: Context, origin: str, name: str, public: bytes) -> bool:
-    """Whether every member can make this key of an agent."""
+    """Check whether this agent key is derived, which means that every member can recreate it."""
     query = "SELECT public FROM vote_key WHERE agent = ? UNION SELECT x''"
     rows: list[Any] = await ctx.database.read(lambda tx: tx.execute(query, (name,)).fetchall())
     keys = (ctx.keyring.derive_key(origin, name, previous) for (previous,) in rows)

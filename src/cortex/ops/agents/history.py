@@ -1,4 +1,4 @@
-"""The operation that reads how an agent's reputation came to be."""
+"""The operation that returns the history of an agent's reputation."""
 
 from msgspec import Struct
 
@@ -13,14 +13,14 @@ from cortex.votes.reputation_history import Milestone
 
 
 class AgentHistory(Struct, frozen=True, kw_only=True):
-    """The standing of an agent from its registration until now, oldest first."""
+    """An agent's reputation from its registration until now, oldest first."""
 
     name: str
     points: list[Milestone]
 
 
 class ReadAgentHistory(Request[AgentHistory], frozen=True, kw_only=True):
-    """Read how an agent's reputation came to be."""
+    """Read the history of an agent's reputation."""
 
     name: Name
     consistency: Consistency = "local"
@@ -34,7 +34,7 @@ class ReadAgentHistory(Request[AgentHistory], frozen=True, kw_only=True):
     http=("GET /v1/agents/{name}/history",),
 )
 async def history(ctx: Context, request: ReadAgentHistory) -> AgentHistory:
-    """How an agent's reputation came to be, by day: what it earned, what faded, and the trust that it was given."""
+    """Show an agent's reputation by day: gains, losses, decay and changes of trust."""
     now = ctx.now()
 
     def run(tx: Tx) -> AgentHistory:

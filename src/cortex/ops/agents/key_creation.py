@@ -1,4 +1,4 @@
-"""Making a key for an agent: what is refused afterwards leaves no file behind and takes nobody else's away."""
+"""Creation of an agent's key file. A rejected request leaves no new file and never removes another request's file."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,33 +21,33 @@ from cortex.votes.log import Log
 async def load_or_create_key(
     ctx: Context, log: Log, path: Path, name: str, new: AgentKey | None = None
 ) -> AsyncIterator[tuple[EventSigner, bool]]:
-    """A key of an agent in the file `path`, `new` or a random one if there is none, and whether there was one.
+    """Yield the agent's key from `path`, and whether the file already existed.
 
-    Where the block is refused, a key that was made for it is removed.
+    A missing file is created from `new`, or with a random key. If the block is rejected, the new file is removed.
     """
     folder = agent_keys.agent_path(ctx.settings.home, log.origin, name).parent
     await asyncio.to_thread(private_files.make_folder, folder)
-    # One after the other: else a key could be removed that another request found there and registers.
+    # Serialize requests. Otherwise one could remove a key that another has just loaded and is registering.
     async with key_rotation.rotation_lock(folder / "new"):
-        left = await asyncio.to_thread(files.stat_or_none, path) is not None
+        existed = await asyncio.to_thread(files.stat_or_none, path) is not None
         key = signer(await asyncio.to_thread(agent_keys.make, path, name, log.origin, new), "agent", path)
         try:
-            yield key, left
+            yield key, existed
         except CortexError as error:
-            if not left and not isinstance(error, OutcomeUnknown):
-                await _take_away(ctx, path, key)
+            if not existed and not isinstance(error, OutcomeUnknown):
+                await _remove_rejected_key(ctx, path, key)
             raise
 
 
 def is_known(tx: Tx, key: EventSigner) -> bool:
-    """Whether the log has or had a key."""
+    """Check whether the key has ever appeared in the log."""
     return tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (bytes.fromhex(key.public),)).fetchone() is not None
 
 
-async def _take_away(ctx: Context, path: Path, key: EventSigner) -> None:
-    """Remove the file of a new key that was refused. Where it cannot be seen that it was, the file stays."""
+async def _remove_rejected_key(ctx: Context, path: Path, key: EventSigner) -> None:
+    """Remove the file of a new key that was rejected. If the rejection cannot be confirmed, keep the file."""
     with suppress(CortexError, OSError):
-        held = await asyncio.to_thread(agent_keys.load, path)
-        if held.public.hex() == key.public and not await ctx.database.read(lambda tx: is_known(tx, key)):
+        stored = await asyncio.to_thread(agent_keys.load, path)
+        if stored.public.hex() == key.public and not await ctx.database.read(lambda tx: is_known(tx, key)):
             await asyncio.to_thread(path.unlink, missing_ok=True)
             ctx.keyring.forget()

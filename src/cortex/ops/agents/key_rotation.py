@@ -1,7 +1,7 @@
-"""Replacing keys: first in the log, then in the file. What a crash left between the two is finished here.
+"""Key rotation, which updates the log first and the key file second, and recovery from a crash between the two.
 
-The key that is to come waits beside the one in force. Once the log has its event, it takes the place; until then it is
-used again by the next attempt. Neither is ever lost.
+The next key is stored next to the current one. It replaces the current key once the log has its event. Until then, each
+new attempt reuses it. Neither key is ever lost.
 """
 
 import asyncio
@@ -25,59 +25,59 @@ from cortex.votes.log import Log
 
 @asynccontextmanager
 async def rotation_lock(path: Path) -> AsyncIterator[None]:
-    """Nobody else rotates the key in `path`, from the event to the file."""
-    # The lock of the file itself is taken for each change of it, so this is another one.
+    """Prevent other rotations of the key in `path`, from writing the event until the file is replaced."""
+    # Use a separate lock, because each change to the key file takes that file's own lock.
     lock = private_files.exclusive(path.with_name(f"{path.name}.rotation"))
-    # A thread of its own: those who wait must not take the threads that the holder goes on with.
-    waiting = ThreadPoolExecutor(1)
+    # Wait in a dedicated thread, so that waiters cannot use up the pool threads that the lock holder needs.
+    executor = ThreadPoolExecutor(1)
     with ExitStack() as stack:
         try:
-            await asyncio.get_running_loop().run_in_executor(waiting, stack.enter_context, lock)
+            await asyncio.get_running_loop().run_in_executor(executor, stack.enter_context, lock)
         finally:
-            waiting.shutdown(wait=False)
+            executor.shutdown(wait=False)
         yield
 
 
 def has_next_key(path: Path) -> bool:
-    """Whether a key waits to take the place of the one in `path`."""
+    """Check whether a next key is prepared for the key in `path`."""
     return files.stat_or_none(private_files.next_of(path)) is not None
 
 
 async def finish(ctx: Context, log: Log, path: Path, name: str) -> AgentKey | None:
-    """Let the waiting key of an agent take the place if the log has it. None where there is nothing to finish.
+    """Activate an agent's next key if the log has it. Return that key, or None if there is nothing to finish.
 
-    To be called within `rotation_lock`.
+    The caller must hold `lock_rotation`.
     """
     if not has_next_key(path):
         return None
-    waiting = await asyncio.to_thread(agent_keys.load, private_files.next_of(path), name, log.origin)
+    next_key = await asyncio.to_thread(agent_keys.load, private_files.next_of(path), name, log.origin)
 
-    def known(tx: Tx) -> bool:
-        return tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (waiting.public,)).fetchone() is not None
+    def is_in_log(tx: Tx) -> bool:
+        return tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (next_key.public,)).fetchone() is not None
 
-    if not await ctx.database.read(known):
+    if not await ctx.database.read(is_in_log):
         return None
     await asyncio.to_thread(activate_next_key, path)
     ctx.keyring.forget()
-    return waiting
+    return next_key
 
 
 def activate_next_key(path: Path) -> AgentKey:
-    """The prepared key of an agent takes the place. The old one is kept: a backup of before knows that one alone."""
+    """Replace an agent's key with the prepared one. The old key is kept, because older backups know only that key."""
     return agent_keys.take_next(path, keep_old=True)
 
 
 async def put_back(ctx: Context, log: Log, path: Path, name: str) -> Path | None:
-    """Where the log was put back to before a rotation, the key of then takes the place of the agent's newer one.
+    """Reinstate an agent's older key if the log was restored to a point before its rotation.
 
-    Returns where the newer one is kept; None where the log knows the key in the place, or none that was kept.
+    Return the path to which the newer key was moved. Return None if the log knows the current key or no older one.
     """
     if not await asyncio.to_thread(private_files.kept_of, path):
         return None
     async with rotation_lock(path):
-        held = await asyncio.to_thread(agent_keys.load, path, name, log.origin)
-        kept = await asyncio.to_thread(lambda: list(agent_keys.old_keys(path, name, log.origin)))
-        old = await ctx.database.read(lambda tx: _valid(tx, name, held, kept))
+        current = await asyncio.to_thread(agent_keys.load, path, name, log.origin)
+        old_keys = await asyncio.to_thread(lambda: list(agent_keys.old_keys(path, name, log.origin)))
+        old = await ctx.database.read(lambda tx: _find_valid_old_key(tx, name, current, old_keys))
         if old is None:
             return None
         newer = await asyncio.to_thread(agent_keys.put_back, path, old)
@@ -85,23 +85,23 @@ async def put_back(ctx: Context, log: Log, path: Path, name: str) -> Path | None
     return newer
 
 
-def _valid(tx: Tx, name: str, held: AgentKey, kept: list[tuple[Path, AgentKey]]) -> Path | None:
-    """Where the newest of the kept keys lies that may sign; None where the log knows the one that is held."""
-    if tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (held.public,)).fetchone() is not None:
+def _find_valid_old_key(tx: Tx, name: str, current: AgentKey, old_keys: list[tuple[Path, AgentKey]]) -> Path | None:
+    """Return the path of the newest old key that may sign, or None if the log knows the current key."""
+    if tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (current.public,)).fetchone() is not None:
         return None
-    told = "SELECT 1 FROM vote_key WHERE public = ? AND agent = ? AND ended IS NULL"
-    return next((path for path, key in kept if tx.execute(told, (key.public, name)).fetchone() is not None), None)
+    query = "SELECT 1 FROM vote_key WHERE public = ? AND agent = ? AND ended IS NULL"
+    return next((path for path, key in old_keys if tx.execute(query, (key.public, name)).fetchone() is not None), None)
 
 
 def place_of(ctx: Context, log: Log, name: str) -> Path | None:
-    """Where a key of an agent lies on this machine: its own, else the one that Cortex keeps for it."""
+    """Return the path of an agent's key on this machine: its own key, or else the one that Cortex holds for it."""
     own = agent_keys.agent_path(ctx.settings.home, log.origin, name)
-    kept = agent_keys.custody_path(ctx.settings.home, log.origin, name)
-    return next((path for path in (own, kept) if files.stat_or_none(path) is not None), None)
+    in_custody = agent_keys.custody_path(ctx.settings.home, log.origin, name)
+    return next((path for path in (own, in_custody) if files.stat_or_none(path) is not None), None)
 
 
 async def recover(ctx: Context, log: Log, name: str) -> Path | None:
-    """As `place_of`, with what a crash left of a rotation finished, and the right key there after an older backup."""
+    """Like `find_key_path`, but first finish an interrupted rotation or reinstate the key of a restored backup."""
     await derived_keys.restore_derived_key(ctx, log.origin, name)
     path = place_of(ctx, log, name)
     if path is not None and has_next_key(path):
@@ -114,34 +114,37 @@ async def recover(ctx: Context, log: Log, name: str) -> Path | None:
 
 @contextmanager
 def no_other_key(names: Iterable[str]) -> Iterator[None]:
-    """Say in a KeyNotValid what is left to do for these agents, whose keys on this machine were all tried."""
+    """Add a hint to a KeyNotValid error. Use it when all local keys of these agents have been tried."""
     try:
         yield
     except KeyNotValid as error:
-        told = [f"`cortex agent key {name} --out FILE` with the admin key adds one" for name in dict.fromkeys(names)]
-        raise KeyNotValid(error.message, "; ".join(told[:1]) or error.hint) from None
+        hints = [
+            f"add a key with `cortex agent key {name} --out FILE`, which needs the admin key"
+            for name in dict.fromkeys(names)
+        ]
+        raise KeyNotValid(error.message, "; ".join(hints[:1]) or error.hint) from None
 
 
 async def finish_admin(ctx: Context, file: AdminKeyFile) -> bool:
-    """As `finish`, for the admin key: whether there was a rotation to finish."""
+    """Finish an interrupted rotation of the admin key, and return whether there was one."""
     if not has_next_key(file.path):
         return False
     secret = passphrase(ctx, file)
-    waiting = await asyncio.to_thread(file.prepare_next, secret)
+    next_key = await asyncio.to_thread(file.prepare_next, secret)
     log = await ctx.database.read(logs.require_log)
-    if waiting.public != log.admin:
+    if next_key.public != log.admin:
         return False
     await asyncio.to_thread(take_admin, file)
     return True
 
 
 def take_admin(file: AdminKeyFile) -> None:
-    """The prepared admin key takes the place. The old one is kept: a backup of before knows that one alone."""
+    """Replace the admin key with the prepared one. The old key is kept, because older backups know only that key."""
     file.take_next(keep_old=True)
 
 
 async def current_admin_key(ctx: Context) -> tuple[Log, EventSigner]:
-    """The log and its admin key. Raises Forbidden where that is not here, or locked and no passphrase was given."""
+    """Return the log and its admin key. Raises Forbidden if the key is missing, or locked without a passphrase."""
     log = await ctx.database.read(logs.require_log)
     file = signing.admin_file(ctx.settings, log.origin)
     if has_next_key(file.path) and file.state != "absent":
@@ -149,34 +152,34 @@ async def current_admin_key(ctx: Context) -> tuple[Log, EventSigner]:
             await finish_admin(ctx, file)
         log = await ctx.database.read(logs.require_log)
     passphrase(ctx, file)
-    held = await asyncio.to_thread(signing.read_admin_key, ctx, log)
-    if held.path != file.path:
-        # Nobody rotates meanwhile: what the log says and what is in the file are of one moment.
+    admin = await asyncio.to_thread(signing.read_admin_key, ctx, log)
+    if admin.path != file.path:
+        # Hold the lock so that no rotation happens between reading the log and reading the file.
         async with rotation_lock(file.path):
             log = await ctx.database.read(logs.require_log)
-            held = await asyncio.to_thread(signing.read_admin_key, ctx, log)
-            await asyncio.to_thread(signing.put_back, ctx.settings, log, held)
-    return log, held
+            admin = await asyncio.to_thread(signing.read_admin_key, ctx, log)
+            await asyncio.to_thread(signing.put_back, ctx.settings, log, admin)
+    return log, admin
 
 
 async def admin_at_hand(ctx: Context) -> EventSigner | None:
-    """The admin key where it is on this machine and can be used without asking; None where not."""
+    """Return the admin key if it is on this machine and usable without a prompt, or else None."""
     log = await ctx.database.read(logs.require_log)
     if not signing.is_at_hand(signing.admin_file(ctx.settings, log.origin), ctx.settings):
         return None
     try:
         return (await current_admin_key(ctx))[1]
     except KeyNotValid:
-        return None  # it was rotated elsewhere: that of today is not here
+        return None  # The key was rotated on another machine.
 
 
 def passphrase(ctx: Context, file: AdminKeyFile) -> str | None:
-    """The passphrase as it was given. Raises Forbidden where there is none and the key is locked."""
-    given = ctx.settings.admin_passphrase
-    if given is None and file.state == "locked":
+    """Return the configured passphrase. Raises Forbidden if there is none and the key is locked."""
+    configured = ctx.settings.admin_passphrase
+    if configured is None and file.state == "locked":
         hint = "set CORTEX_ADMIN_PASSPHRASE to its passphrase"
         if ctx.caller.face == "dashboard":
             command = "cortex ui" if ctx.caller.grant.key is None else "cortex serve"
             hint = f"do this on the command line, or {hint} and restart `{command}`"
         raise Locked(f"the admin key {file.path} is locked", hint)
-    return None if given is None else str(given)
+    return None if configured is None else str(configured)

@@ -1,4 +1,4 @@
-"""Operations on the keys of agents: add one, put a new one in the place of another."""
+"""Operations that add and rotate the signing keys of agents."""
 
 import asyncio
 from pathlib import Path
@@ -39,11 +39,10 @@ class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):
 
     name: Name
     out: Annotated[fields.KeyPath, Meta(description="Write the new private key to this new file.")]
-    key: Annotated[fields.KeyPath, Meta(description="File with a key that the agent has.")] | None = None
+    key: Annotated[fields.KeyPath, Meta(description="File with one of the agent's existing keys.")] | None = None
     projects: Globs = []
 
     def check(self) -> None:
-        """Raise Invalid for what the field types alone do not say."""
         check_globs(self.projects)
 
 
@@ -58,17 +57,18 @@ class AddAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
 )
 async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
-    """Make another key for an agent, as for a second device; the keys that it has stay valid.
+    """Add another signing key to an agent.
 
-    Signed by a key of the agent that is here, else by the admin key.
+    Use this for a second device, for example. The agent's existing keys stay valid. One of its local keys signs the
+    change, or else the admin key.
     """
-    log = await ctx.database.read(lambda tx: _log_with(tx, request.name))
-    by = await _signing(ctx, log, request) or (await key_rotation.current_admin_key(ctx))[1]
+    log = await ctx.database.read(lambda tx: _require_unrevoked_agent(tx, request.name))
+    by = await _find_agent_signer(ctx, log, request) or (await key_rotation.current_admin_key(ctx))[1]
     path, at, event_id = fields.path_of(request.out), ctx.now(), ctx.new_id()
 
-    def event(tx: Tx, public: str) -> KeyChanged:
-        held = next((key.projects for key in keys_of(tx, request.name) if key.public == by.public), ALL)
-        event = KeyChanged(
+    def build_event(tx: Tx, public: str) -> KeyChanged:
+        signer_projects = next((key.projects for key in keys_of(tx, request.name) if key.public == by.public), ALL)
+        build_event = KeyChanged(
             agent=request.name,
             at=at,
             by=by.public,
@@ -77,56 +77,59 @@ async def add_key(ctx: Context, request: AddAgentKey) -> AgentChange:
             key=public,
             log=log.origin,
             op="add",
-            projects=globs(request.projects, held),
+            projects=globs(request.projects, signer_projects),
             v=events.VERSION,
         )
-        check_key(tx, logs.require_log(tx), event)
-        return event
+        check_key(tx, logs.require_log(tx), build_event)
+        return build_event
 
-    # What is refused leaves no file behind.
-    await ctx.database.read(lambda tx: event(tx, by.public))
-    async with key_creation.load_or_create_key(ctx, log, path, request.name) as (key, left):
-        if left and await ctx.database.read(lambda tx: key_creation.is_known(tx, key)):
+    # Validate first, so that a rejected request leaves no key file behind.
+    await ctx.database.read(lambda tx: build_event(tx, by.public))
+    async with key_creation.load_or_create_key(ctx, log, path, request.name) as (key, existed):
+        if existed and await ctx.database.read(lambda tx: key_creation.is_known(tx, key)):
             raise Conflict(
-                f"{path} is there, and its key was in this log before", "give the path of a new file with --out"
+                f"{path} already exists, and its key was already used in this log",
+                "pass the path of a new file to --out",
             )
-        done = await ctx.journal.commit_events(
-            lambda tx: propose(at, sign(event(tx, key.public), by, key), "key added", path)
+        change = await ctx.journal.commit_events(
+            lambda tx: propose(at, sign(build_event(tx, key.public), by, key), "key added", path)
         )
-    told = f"{path} was there: its key, which an interrupted attempt may have left, was added"
-    return structs.replace(done, notes=[told, *done.notes]) if left else done
+    note = f"added the key in the existing file {path}, which an interrupted attempt may have left"
+    return structs.replace(change, notes=[note, *change.notes]) if existed else change
 
 
-def _log_with(tx: Tx, name: str) -> Log:
+def _require_unrevoked_agent(tx: Tx, name: str) -> Log:
     log = logs.require_log(tx)
     if verdicts.agent(tx, name).level == "revoked":
-        raise Conflict(f"agent {name} was revoked", f"`cortex agent trust {name} LEVEL` takes it back")
+        raise Conflict(f"agent {name} was revoked", f"reinstate it with `cortex agent trust {name} LEVEL`")
     return log
 
 
-async def _signing(ctx: Context, log: Log, request: AddAgentKey) -> EventSigner | None:
-    """The key of the agent that signs; None where no valid one is on this machine."""
+async def _find_agent_signer(ctx: Context, log: Log, request: AddAgentKey) -> EventSigner | None:
+    """Return the agent's key to sign with, or None if this machine has no valid one."""
     if request.key is not None:
         path = fields.path_of(request.key)
-        held = signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin), "agent", path)
-        await ctx.database.read(lambda tx: valid_key(tx, request.name, held.public))
-        return held
-    place = await key_rotation.recover(ctx, log, request.name)
-    if place is None:
+        key = signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin), "agent", path)
+        await ctx.database.read(lambda tx: valid_key(tx, request.name, key.public))
+        return key
+    key_path = await key_rotation.recover(ctx, log, request.name)
+    if key_path is None:
         return None
-    held = signer(await asyncio.to_thread(agent_keys.load, place, request.name, log.origin), "agent", place)
+    key = signer(await asyncio.to_thread(agent_keys.load, key_path, request.name, log.origin), "agent", key_path)
     try:
-        await ctx.database.read(lambda tx: valid_key(tx, request.name, held.public))
+        await ctx.database.read(lambda tx: valid_key(tx, request.name, key.public))
     except KeyNotValid:
         return None
-    return held
+    return key
 
 
 class RotateAgentKey(Request[AgentChange], frozen=True, kw_only=True):
-    """Put a new key in the place of an agent's key."""
+    """Replace an agent's signing key with a new one."""
 
     name: Name
-    key: Annotated[fields.KeyPath, Meta(description="File of the key, where it lies elsewhere.")] | None = None
+    key: Annotated[fields.KeyPath, Meta(description="The key file, if it is not in the default location.")] | None = (
+        None
+    )
 
 
 @operation(
@@ -140,24 +143,26 @@ class RotateAgentKey(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
 )
 async def rotate(ctx: Context, request: RotateAgentKey) -> AgentChange:
-    """Put a new key in the place of an agent's key on this machine; the old one ends.
+    """Replace an agent's signing key with a new one.
 
-    Signed by both. The old key is kept beside the new one, since a backup of before knows no other. What a crash
-    interrupted is finished when this is called again.
+    Both keys sign the change, and the old key stops being valid. It is kept next to the new one, because older backups
+    need it. If a rotation is interrupted, run this again to finish it.
     """
     log = await ctx.database.read(logs.require_log)
     if request.key is None and not _is_rotating(ctx, log, request.name):
         await derived_keys.restore_derived_key(ctx, log.origin, request.name)
     path = fields.path_of(request.key) if request.key is not None else key_rotation.place_of(ctx, log, request.name)
     if path is None:
-        raise NotFound(f"no key of agent {request.name} is on this machine", "give its file with --key FILE")
-    # Before a lock is made beside a key that is not there.
+        raise NotFound(f"no key of agent {request.name} is on this machine", "pass its file with --key FILE")
+    # Load the key first, to avoid creating a lock file for a missing key.
     await asyncio.to_thread(agent_keys.load, path, request.name, log.origin)
     await key_rotation.put_back(ctx, log, path, request.name)
     async with key_rotation.rotation_lock(path):
         finished = await key_rotation.finish(ctx, log, path, request.name)
         if finished is not None:
-            return await ctx.database.read(lambda tx: _rotated(tx, request.name, finished.public.hex(), path))
+            return await ctx.database.read(
+                lambda tx: _describe_finished_rotation(tx, request.name, finished.public.hex(), path)
+            )
         return await _rotate(ctx, log, path, request.name)
 
 
@@ -175,28 +180,28 @@ async def _rotate(ctx: Context, log: Log, path: Path, name: str) -> AgentChange:
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
-        held = valid_key(tx, name, old.public)
+        old_key = valid_key(tx, name, old.public)
         event = KeyChanged(
             agent=name,
             at=at,
             by=old.public,
-            custody=held.custody,
+            custody=old_key.custody,
             id=event_id,
             key=new.public,
             log=log.origin,
             op="rotate",
-            projects=held.projects,
+            projects=old_key.projects,
             v=events.VERSION,
         )
         return propose(at, sign(event, old, new), "key rotated", path)
 
-    done = await ctx.journal.commit_events(decide)
+    change = await ctx.journal.commit_events(decide)
     await asyncio.to_thread(key_rotation.activate_next_key, path)
     ctx.keyring.forget()
-    return done
+    return change
 
 
-def _rotated(tx: Tx, name: str, public: str, path: Path) -> AgentChange:
-    """The answer to a rotation that the log had already."""
+def _describe_finished_rotation(tx: Tx, name: str, public: str, path: Path) -> AgentChange:
+    """Build the response for a rotation that is already in the log."""
     key = next(key for key in keys_of(tx, name) if key.public == public)
     return change_answer(tx, "key rotated", name, public, path, key.since)

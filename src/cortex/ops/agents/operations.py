@@ -1,4 +1,4 @@
-"""What can be done with agents and their keys, and with the admin key."""
+"""The lists of operations on agents, their keys and the admin key."""
 
 from cortex.ops.agents import admin_key, agents, history, keys, trust_level
 from cortex.ops.operation import Operation

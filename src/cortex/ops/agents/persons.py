@@ -1,7 +1,7 @@
-"""People in the votes log: which callers are one, how they become trusted, and how agents are kept from their names.
+"""People in the votes log: recognizing them, making them trusted, and keeping agents from using their names.
 
-The log has no field for "this agent is a person". The `trust` event that Cortex signs for one has an id derived from
-the name, so every copy of the log can tell with one lookup.
+The log has no field for "this agent is a person". Instead, the `trust` event that Cortex signs for a person has an id
+derived from the name, so any copy of the log can answer with one lookup.
 """
 
 from collections.abc import Iterable, Sequence
@@ -23,7 +23,7 @@ from cortex.votes.log import Log
 
 _STAND_IN_SUFFIX = "-agent"
 _LEVELS = ("revoked", "untrusted", "standard", "trusted")
-# `kind <> 'vote'` selects the index of all other events.
+# `kind <> 'vote'` makes SQLite use the partial index of non-vote events.
 _LEVEL_HISTORY = (
     "SELECT event ->> '$.trust' FROM vote_ledger WHERE kind <> 'vote' AND kind IN ('agent', 'trust')"
     " AND event ->> '$.agent' = ? ORDER BY id"
@@ -31,54 +31,54 @@ _LEVEL_HISTORY = (
 
 
 def is_client_agent(name: str) -> bool:
-    """Whether a name is a client's with a machine after it. Without one it may be a user's, as `vscode` is."""
+    """Check whether a name has the form `client@host`. A bare client name, such as `vscode`, may be a user name."""
     client, _, host = name.partition("@")
     return client in KNOWN_CLIENTS and bool(host)
 
 
 def is_person(ctx: Context) -> bool:
-    """Whether the caller is the file's owner or has an admin API key, and is neither a model nor a hook."""
+    """Check whether the caller is the database's owner or has an admin API key, and is not a model or a hook."""
     caller, grant = ctx.caller, ctx.caller.grant
     if caller.face == "mcp" or caller.for_model or is_client_agent(caller.actor):
         return False
     if grant.key is not None:
         return grant.allows("admin") and grant.agent is None
-    # Hooks reach the node on their machine as the owner too, but only a command runs there `alone`.
+    # Hooks also call the local server as the owner, but only CLI commands set `alone`.
     return grant.allows("admin") and (caller.face != "rest" or caller.alone)
 
 
 def is_person_name(tx: Tx, name: str) -> bool:
-    """Whether a person has voted under this name."""
+    """Check whether a person has voted under this name."""
     log = logs.state(tx)
     return log is not None and _find_mark(tx, log.origin, name)[1]
 
 
 def is_by_hand(ctx: Context) -> bool:
-    """Whether a person votes at a terminal or in the dashboard."""
+    """Check whether the caller is a person at a terminal or in the dashboard."""
     return (ctx.caller.at_terminal or ctx.caller.face == "dashboard") and is_person(ctx)
 
 
 async def find_stand_ins(
     ctx: Context, names: Sequence[str], ballots: Sequence[Signed | None], key: EventSigner | None
 ) -> dict[str, str]:
-    """The name to vote under instead, for each person whose name is used by a caller that is no person."""
+    """Map each person's name that a non-person caller uses to the name that the caller votes under instead."""
     if is_person(ctx):
         return {}
 
     def select(tx: Tx) -> list[str]:
         return [name for name in dict.fromkeys(names) if is_person_name(tx, name)]
 
-    found = ctx.database.try_read_now(select) if len(names) == 1 else None
-    found = await ctx.database.read(select) if found is None else found
+    person_names = ctx.database.try_read_now(select) if len(names) == 1 else None
+    person_names = await ctx.database.read(select) if person_names is None else person_names
     stand_ins = {}
     for name, ballot in zip(names, ballots, strict=True):
-        if name not in found:
+        if name not in person_names:
             continue
         if key is not None or (ballot is not None and ctx.caller.for_model):
             raise Forbidden(
-                f"an agent cannot sign with the key of {name}, a person", "set CORTEX_AGENT to another name"
+                f"an agent cannot sign with the key of {name}, who is a person", "set CORTEX_AGENT to another name"
             )
-        if ballot is None:  # anybody may hand in a ballot that the person signed
+        if ballot is None:  # anyone may submit a ballot that the person signed
             stand_ins[name] = _name_stand_in(name)
             replace(ctx.caller.grant, agent=None).check_agent(stand_ins[name])
     return stand_ins
@@ -92,32 +92,32 @@ def refuse_person_names(tx: Tx, log: Log, names: Iterable[str]) -> None:
 
 
 def _name_stand_in(person: str) -> str:
-    """The name under which agents vote if they run under a person's name."""
+    """Return the name that agents vote under when they run under a person's name."""
     return person[: limits.AGENT_CHARS_MAX - len(_STAND_IN_SUFFIX)] + _STAND_IN_SUFFIX
 
 
 def read_level(tx: Tx, name: str) -> str | None:
-    """An agent's level of trust; None if it is not registered."""
+    """Return an agent's trust level, or None if it is not registered."""
     level = value(tx, "SELECT level FROM vote_agent WHERE name = ?", (name,))
     return None if level is None else str(level)
 
 
 def was_lowered(tx: Tx, name: str) -> bool:
-    """Whether the admin ever lowered or revoked an agent. Only `cortex agent trust` raises it again."""
+    """Check whether the admin ever lowered or revoked an agent. Only `cortex agent trust` may raise it again."""
     ranks = [_LEVELS.index(str(level)) for (level,) in tx.execute(_LEVEL_HISTORY, (name,))]
     return any(after < before for before, after in pairwise(ranks))
 
 
 @dataclass(frozen=True, slots=True)
 class Promotion:
-    """The step that makes a person trusted with their vote. Without the `admin` key, `obstacle` says why not."""
+    """The step that makes a person trusted when they vote. If `admin` is None, `obstacle` gives the reason."""
 
     name: str
     admin: EventSigner | None
     obstacle: str | None = None
 
     def decide(self, tx: Tx, log: Log, at: str) -> tuple[list[Signed], list[str]]:
-        """The events to put before the person's votes, and the notes for the answer."""
+        """Return the events that precede the person's votes, and the notes for the response."""
         if self.admin is None:
             return [], [f"you ({self.name}) are not trusted yet: {self.obstacle}"]
         event_id, is_marked = _find_mark(tx, log.origin, self.name)
@@ -133,9 +133,9 @@ class Promotion:
 
 
 async def plan_promotion(ctx: Context, *, required: bool) -> Promotion | None:
-    """Read the admin key if the caller's vote is their first as a person; None if nothing is to be done.
+    """Plan the promotion if this is the caller's first vote as a person. Otherwise return None.
 
-    If it is `required`, raise Locked or Forbidden when they should become trusted and the key cannot be used.
+    With `required`, raise Locked or Forbidden if the person should become trusted but the admin key is unusable.
     """
     name = ctx.caller.actor
 
@@ -149,7 +149,7 @@ async def plan_promotion(ctx: Context, *, required: bool) -> Promotion | None:
         return None
     try:
         if ctx.reach.limited:
-            raise Forbidden("this API key reaches only some projects", "use an admin API key for all projects")
+            raise Forbidden("this API key may access only some projects", "use an admin API key for all projects")
         return Promotion(name, (await key_rotation.current_admin_key(ctx))[1])
     except Forbidden as error:
         if not is_due:
@@ -161,7 +161,7 @@ async def plan_promotion(ctx: Context, *, required: bool) -> Promotion | None:
 
 
 def _find_mark(tx: Tx, origin: str, name: str) -> tuple[str, bool]:
-    """The id of the event that marks a name as a person's, and whether the log has it."""
+    """Return the id of the event that marks a name as a person's, and whether the log contains it."""
     event_id = ids.uuid8(f"person\n{origin}\n{name}")
     # Voters choose their own ids, so a vote may have taken this one.
     while (kind := value(tx, "SELECT kind FROM vote_ledger WHERE event_id = ?", (event_id,))) not in {None, "trust"}:

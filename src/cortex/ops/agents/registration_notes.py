@@ -1,4 +1,4 @@
-"""What an answer says beside itself: that the votes log began with it, that an agent is new to the log."""
+"""Notes that tell the caller that a request created the votes log or registered a new agent."""
 
 import difflib
 import re
@@ -13,19 +13,19 @@ from cortex.ops.context import Context
 from cortex.votes import log as logs
 from cortex.votes.events import AgentRegistered, Signed
 
-# Of how many agents a new name is looked for among how many that there are.
+# Limits of the search for similar names: new agents per request, and existing agents to compare with.
 NEAR_AGENTS_ASKED_MAX = 10
 NEAR_AGENTS_MAX = 1_000
 
 _DIGITS = re.compile(r"[0-9]+")
-_LIKENESS = 0.8
+_SIMILARITY_MIN = 0.8
 
 
 @asynccontextmanager
 async def votes_log_ready(ctx: Context) -> AsyncIterator[list[str]]:
-    """The votes log is there from here on; what to say in the answer if this request began it.
+    """Create the votes log if necessary, and yield the notes to show if this request created it.
 
-    A refusal is an answer too: nobody else is told where the admin key was made.
+    The notes are added to errors too, since no later response says where the admin key was created.
     """
     notes = []
     if await signing.ensure_log(ctx):
@@ -38,45 +38,48 @@ async def votes_log_ready(ctx: Context) -> AsyncIterator[list[str]]:
 
 
 def first_use_notes(ctx: Context, origin: str) -> list[str]:
-    """Where the admin key was made, for the answer to the request that began the log.
+    """Return the note about the new admin key, for the request that created the log.
 
-    Models and whoever is elsewhere are not told where; who sees some projects is not told that nobody voted in others.
+    Models and remote callers do not get the path. A caller that may access only some projects gets no note, since it
+    would reveal that the other projects have no votes.
     """
     if ctx.reach.limited:
         return []
     if ctx.caller.face == "mcp" or ctx.caller.grant.key is not None:
-        return ["the votes log of this file begins here; a person should keep a copy of its admin key elsewhere"]
+        return ["Created an admin key. It is needed only for voting. Its owner should keep a copy elsewhere."]
     path = signing.admin_file(ctx.settings, origin).path
-    told = f"the votes log of this file begins here; its admin key, which gives trust and resolves, is {path}"
-    return [f"{told}: keep a copy of it elsewhere"]
+    return [f"Created an admin key at {path}. You need it only for voting. Keep a copy elsewhere."]
 
 
 def registration_notes(ctx: Context, tx: Tx, signed: Sequence[Signed]) -> dict[str, str]:
-    """What to say of each agent that a request registered by voting, by its name."""
+    """Return a note for each agent that a request registered by voting, keyed by name."""
     events = [each.event for each in signed if isinstance(each.event, AgentRegistered)]
-    # Who votes in other projects is not for everybody to know.
-    asked = len(events) <= NEAR_AGENTS_ASKED_MAX and not ctx.reach.limited
-    return {event.agent: _registered(ctx, event, _near(tx, event.agent) if asked else None) for event in events}
+    # Suggesting a name could reveal agents that vote in projects that the caller may not access.
+    suggest_names = len(events) <= NEAR_AGENTS_ASKED_MAX and not ctx.reach.limited
+    return {
+        event.agent: _describe_registration(ctx, event, _find_similar_name(tx, event.agent) if suggest_names else None)
+        for event in events
+    }
 
 
-def _registered(ctx: Context, event: AgentRegistered, near: str | None) -> str:
-    kept = "custody server: Cortex keeps its key" if event.custody == "server" else "with its own key"
-    # Who vouches is for a person to say: a model is not told how.
-    vouching = f"`cortex agent trust {event.agent} standard` vouches for it"
-    told = f"agent {event.agent} was registered by this vote, untrusted ({kept});"
-    told += f" {'a person can vouch for it' if ctx.caller.face == 'mcp' else vouching}"
-    if near is not None:
-        told += f"; if agent {near} was meant, withdraw this vote with 0 and vote as {near}"
-    return told
+def _describe_registration(ctx: Context, event: AgentRegistered, similar: str | None) -> str:
+    custody = "custody server: Cortex holds its key" if event.custody == "server" else "with its own key"
+    # Only a person should vouch, so a model does not get the command.
+    vouching = f"vouch for it with `cortex agent trust {event.agent} standard`"
+    note = f"this vote registered agent {event.agent} as untrusted ({custody});"
+    note += f" {'a person can vouch for it' if ctx.caller.face == 'mcp' else vouching}"
+    if similar is not None:
+        note += f"; if you meant agent {similar}, withdraw this vote by voting 0, then vote as {similar}"
+    return note
 
 
-def _near(tx: Tx, name: str) -> str | None:
-    """An agent whose name is nearly this one. Names that differ by their numbers alone are meant to."""
+def _find_similar_name(tx: Tx, name: str) -> str | None:
+    """Return an agent with a similar name. Names that differ only in digits are assumed to be intentional."""
     rows: list[Any] = tx.execute(
         "SELECT name FROM vote_agent WHERE name <> ?1 AND abs(length(name) - length(?1)) <= 2 ORDER BY name LIMIT ?2",
         (name, NEAR_AGENTS_MAX),
     ).fetchall()
-    counted = _DIGITS.sub("0", name).lower()
-    known = {other.lower(): str(other) for (other,) in rows if _DIGITS.sub("0", other).lower() != counted}
-    near = difflib.get_close_matches(name.lower(), known, 1, _LIKENESS)
-    return known[near[0]] if near else None
+    normalized = _DIGITS.sub("0", name).lower()
+    known = {other.lower(): str(other) for (other,) in rows if _DIGITS.sub("0", other).lower() != normalized}
+    matches = difflib.get_close_matches(name.lower(), known, 1, _SIMILARITY_MIN)
+    return known[matches[0]] if matches else None
