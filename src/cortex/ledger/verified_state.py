@@ -141,11 +141,11 @@ def update(
     return None
 
 
-def _load_for_update(home: Path, database: Path, mend: bool) -> VerifiedState:
+def _load_for_update(home: Path, database: Path, replace_damaged: bool) -> VerifiedState:
     try:
         return load(home, database)
     except Unavailable:
-        if not mend:
+        if not replace_damaged:
             raise
         return _make_empty_state(database)
 

@@ -51,7 +51,7 @@ def _split_words(line: str) -> list[str]:
     """Split a line into words. A blank line or a comment has none."""
     control = _CONTROL.search(line)
     if control is not None:
-        raise Invalid(f"U+{ord(control[0]):04X}", f"unexpected control character U+{ord(control[0]):04X}")
+        raise Invalid(f"unexpected control character U+{ord(control[0]):04X}", "use LF line endings, spaces and tabs")
     stripped = line.strip(" \t")
     return [] if not stripped or stripped.startswith("#") else _BLANK.split(stripped)
 

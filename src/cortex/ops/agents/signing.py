@@ -1,4 +1,4 @@
-"""Signing events: with the keys of agents that this machine holds, and with the admin key of the log."""
+"""Access to the admin key that signs events, and creation of the votes log."""
 
 import asyncio
 
@@ -19,88 +19,89 @@ from cortex.votes.keys.admin_key import AdminKeyFile, origin_in
 from cortex.votes.keys.keyring import EventSigner, sign, signer
 from cortex.votes.log import Log
 
-# How often another process may be in between where the votes log is begun.
+# The number of attempts to create the votes log while other processes race to do the same.
 BEGIN_ATTEMPTS_MAX = 100
 
 
 def admin_file(settings: Settings, origin: str) -> AdminKeyFile:
-    """The file of a log's admin key: where the settings say, else under Cortex's home."""
+    """Return the file of a log's admin key: the admin.key setting, or the default in Cortex's home folder."""
     return AdminKeyFile(settings.admin_key or agent_keys.admin_path(settings.home, origin), origin)
 
 
 def read_admin_key(ctx: Context, log: Log) -> EventSigner:
-    """The admin key of the log: the one in its place, else one that a rotation kept, as its `path` tells.
+    """Return the log's admin key, from its usual file or from a file left by a rotation (see the key's `path`).
 
-    Raises Forbidden where it is not here, or locked and no passphrase was given.
+    Raises Forbidden if the key is missing, or locked without a passphrase.
     """
     file = admin_file(ctx.settings, log.origin)
     check_here(file)
-    return _checked(file, ctx.settings, log)
+    return _open_matching_key(file, ctx.settings, log)
 
 
 def check_here(file: AdminKeyFile) -> None:
-    """Raise Forbidden where the admin key is not on this machine."""
+    """Raise Forbidden if the admin key is not on this machine."""
     if file.state == "absent":
         raise Forbidden(
             f"the admin key of this log is not on this machine ({file.path})",
-            "do this where the admin key is, or set admin.key to its file",
+            "run this on the machine that has the admin key, or set admin.key to its file",
         )
 
 
 def admin_at_hand(settings: Settings, log: Log) -> EventSigner | None:
-    """The admin key where it is on this machine and can be used without asking; None where not."""
+    """Return the admin key if it is on this machine and usable without a prompt, or else None."""
     file = admin_file(settings, log.origin)
-    return _checked(file, settings, log) if is_at_hand(file, settings) else None
+    return _open_matching_key(file, settings, log) if is_at_hand(file, settings) else None
 
 
 def is_at_hand(file: AdminKeyFile, settings: Settings) -> bool:
-    """Whether an admin key is here and can be used without asking for its passphrase."""
+    """Check whether the admin key exists and can be used without prompting for its passphrase."""
     state = file.state
     return state == "plain" or (state == "locked" and settings.admin_passphrase is not None)
 
 
-def note_of_old_key(settings: Settings, log: Log, held: EventSigner) -> str | None:
-    """What to tell of an admin key that a rotation kept: the log is from before that rotation. None for any other."""
+def note_of_old_key(settings: Settings, log: Log, admin: EventSigner) -> str | None:
+    """Describe `admin` if it is an old key, needed because the log predates a rotation. Otherwise return None."""
     path = admin_file(settings, log.origin).path
-    if held.path is None or held.path == path:
+    if admin.path is None or admin.path == path:
         return None
     return (
-        f"the admin key from before a rotation, kept as {held.path.name}, which is in {path} again; the newer is kept"
+        f"the admin key from before a rotation ({admin.path.name}), which is now back in {path}; the newer key is kept"
     )
 
 
-def put_back(settings: Settings, log: Log, held: EventSigner) -> None:
-    """Let an admin key that a rotation kept take the place again where the log is from before that rotation."""
+def put_back(settings: Settings, log: Log, admin: EventSigner) -> None:
+    """Move an old admin key back to the usual file, if the log predates the rotation that replaced it."""
     file = admin_file(settings, log.origin)
-    if held.path is not None and held.path != file.path:
-        file.put_back(held.path)
+    if admin.path is not None and admin.path != file.path:
+        file.put_back(admin.path)
 
 
-def _checked(file: AdminKeyFile, settings: Settings, log: Log) -> EventSigner:
+def _open_matching_key(file: AdminKeyFile, settings: Settings, log: Log) -> EventSigner:
     secret = None if settings.admin_passphrase is None else str(settings.admin_passphrase)
-    held = file.open(secret)
-    if held.public == log.admin:
-        return signer(held, "agent", file.path)
-    kept = file.old_key(log.admin, secret)
-    if kept is None:
+    current = file.open(secret)
+    if current.public == log.admin:
+        return signer(current, "agent", file.path)
+    old_key = file.old_key(log.admin, secret)
+    if old_key is None:
         raise KeyNotValid(
-            f"{file.path} is not the admin key of this log, which is {log.admin.hex()[:16]}…, nor is a key kept there",
-            f"put that key's file there, or beside it as {file.path.name}.1; a locked one takes its passphrase",
+            f"neither {file.path} nor an old key next to it is this log's admin key ({log.admin.hex()[:16]}…)",
+            f"copy the right key to that path, or next to it as {file.path.name}.1; a locked key needs its passphrase",
         )
-    return signer(kept[1], "agent", kept[0])
+    return signer(old_key[1], "agent", old_key[0])
 
 
 async def ensure_log(ctx: Context) -> bool:
-    """Begin the votes log where this file has none: its admin key is made, and its genesis signed.
+    """Create the votes log if the database has none, and return whether this call created it.
 
-    Whoever begins it is its admin: the key lies in a file of this machine alone. Returns whether it was begun now.
+    This creates the admin key and signs the genesis event. The key exists only in a file on this machine, so the
+    creator of the log is its admin.
     """
     log = await ctx.database.read(logs.state)
     if log is not None:
         return False
     at = ctx.now()
     clock_check.check_sane(at)
-    file = await _file_to_begin_with(ctx, at)
+    file = await _prepare_admin_key(ctx, at)
     if file is None:
         return False
     key, origin = signer(file.open(), "agent", file.path), file.origin
@@ -113,25 +114,25 @@ async def ensure_log(ctx: Context) -> bool:
         v=events.VERSION,
         vkey=ctx.node_key.vkey(origin),
     )
-    begun = EventsOrdered(at=at, events=(sign(event, key),))
+    command = EventsOrdered(at=at, events=(sign(event, key),))
 
     def decide(tx: Tx) -> Proposal[bool]:
         if logs.state(tx) is not None:
-            return Proposal(EventsOrdered(at=at, events=()), _lost)
-        return Proposal(begun, _won)
+            return Proposal(EventsOrdered(at=at, events=()), _report_not_created)
+        return Proposal(command, _report_created)
 
     try:
-        won = await ctx.journal.commit_events(decide)
+        created = await ctx.journal.commit_events(decide)
     except CortexError:
-        await _drop_unused(ctx, file)
+        await _delete_unused_key(ctx, file)
         raise
-    if not won:
-        await _drop_unused(ctx, file)  # another process began one at the same moment
-    return won
+    if not created:
+        await _delete_unused_key(ctx, file)  # another process created the log first
+    return created
 
 
-async def _drop_unused(ctx: Context, file: AdminKeyFile) -> None:
-    """Delete the admin key of a log that was not begun: nothing that anybody has is signed with it."""
+async def _delete_unused_key(ctx: Context, file: AdminKeyFile) -> None:
+    """Delete the admin key of a log that was never created. Nothing stored is signed with it."""
     log = await ctx.database.read(logs.state)
     if file.path == agent_keys.admin_path(ctx.settings.home, file.origin) and (
         log is None or log.origin != file.origin
@@ -139,13 +140,13 @@ async def _drop_unused(ctx: Context, file: AdminKeyFile) -> None:
         file.path.unlink(missing_ok=True)
 
 
-async def _file_to_begin_with(ctx: Context, at: str) -> AdminKeyFile | None:
-    """The key of a log that is to be begun, made where it is not there. None where another process began one meanwhile.
+async def _prepare_admin_key(ctx: Context, at: str) -> AdminKeyFile | None:
+    """Return the admin key file for a new log, creating it if needed. Return None if a log exists by now.
 
-    Raises Conflict, with nothing written, where admin.key holds the key of another log.
+    Raises Conflict, without writing anything, if admin.key holds the key of another log.
     """
     for _ in range(BEGIN_ATTEMPTS_MAX):
-        origin = await _origin_to_begin_with(ctx, at)
+        origin = await _choose_origin(ctx, at)
         if origin is None:
             return None
         file = admin_file(ctx.settings, origin)
@@ -155,48 +156,50 @@ async def _file_to_begin_with(ctx: Context, at: str) -> AdminKeyFile | None:
         except Conflict:
             if origin_in(file.path) in {None, origin}:
                 raise
-            # Another process made one since: it is looked at again whose that is.
-    raise Unavailable("other processes keep making the admin key", "try again", retry_after_ms=100)
+            # Another process created the key file in the meantime. Check again which log it belongs to.
+    raise Unavailable("other processes are creating the admin key at the same time", "try again", retry_after_ms=100)
 
 
-async def _origin_to_begin_with(ctx: Context, at: str) -> str | None:
-    """A new origin, or the one of a process that was killed between its key and its genesis."""
-    place = ctx.settings.admin_key
-    held = None if place is None else await asyncio.to_thread(origin_in, place)
+async def _choose_origin(ctx: Context, at: str) -> str | None:
+    """Return a new origin, or that of an admin key whose process was killed before it wrote the genesis event."""
+    key_path = ctx.settings.admin_key
+    key_origin = None if key_path is None else await asyncio.to_thread(origin_in, key_path)
     transactions = await ctx.database.read(chain.active_log)
-    if place is None or held is None:
+    if key_path is None or key_origin is None:
         if transactions is None:
             transactions = await ctx.database.write(
                 lambda tx: checkpoint_signing.ensure_log(tx, ctx.node_key, at=at, actor=ctx.caller.actor)
             )
         return logs.new_origin(chain.node_name(transactions.origin))
-    ours = transactions is not None and held.startswith(logs.origin_prefix(chain.node_name(transactions.origin)))
-    if ours and await asyncio.to_thread(_never_begun, ctx.settings, AdminKeyFile(place, held)):
-        return held
+    is_own_origin = transactions is not None and key_origin.startswith(
+        logs.origin_prefix(chain.node_name(transactions.origin))
+    )
+    if is_own_origin and await asyncio.to_thread(_is_unused_key, ctx.settings, AdminKeyFile(key_path, key_origin)):
+        return key_origin
     if await ctx.database.read(logs.state) is not None:
         return None
     raise Conflict(
-        f"admin.key ({place}) is the admin key of another log, {held}",
-        "set it per database, to a file that is not there yet, or leave it out",
+        f"admin.key ({key_path}) is the admin key of another log, {key_origin}",
+        "set it to a new file for each database, or leave it unset",
     )
 
 
-def _never_begun(settings: Settings, file: AdminKeyFile) -> bool:
-    """Whether nothing on this machine shows that the log of an admin key was begun.
+def _is_unused_key(settings: Settings, file: AdminKeyFile) -> bool:
+    """Check whether this machine has no trace of a log that was created with this admin key.
 
-    Else a copy of the database from before that would begin the same log once more.
+    Without this check, a database copy that predates the log would create a second log with the same origin.
     """
     folders = (
-        place(settings.home, file.origin, "x").parent for place in (agent_keys.agent_path, agent_keys.custody_path)
+        locate(settings.home, file.origin, "x").parent for locate in (agent_keys.agent_path, agent_keys.custody_path)
     )
     if file.changed() or any(files.stat_or_none(folder) is not None for folder in folders):
         return False
     return not verified_state.has_log(settings.home, file.origin)
 
 
-def _won(tx: Tx, applied: list[Applied]) -> bool:
+def _report_created(tx: Tx, applied: list[Applied]) -> bool:
     return True
 
 
-def _lost(tx: Tx, applied: list[Applied]) -> bool:
+def _report_not_created(tx: Tx, applied: list[Applied]) -> bool:
     return False

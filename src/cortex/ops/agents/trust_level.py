@@ -1,7 +1,7 @@
-"""Operations that change how far an agent is trusted, and what every change of an agent answers.
+"""Operations that change an agent's trust, and the response type for every change to an agent.
 
-Each is one signed event. What an event may do is for apply to say; a node says besides that a key gives no other key
-more projects than it has itself.
+Each change is one signed event, which `votes/apply.py` validates. The node adds one rule: a key cannot grant another
+key more projects than it has itself.
 """
 
 from pathlib import Path
@@ -38,7 +38,7 @@ Globs = Annotated[
         ]
     ],
     Meta(
-        description="Projects that the key may vote in, as globs. By default all, or those of the key that signs.",
+        description="Projects that the key may vote in, as globs (default: all, or those of the signing key).",
         max_length=limits.KEY_PROJECTS_MAX,
     ),
 ]
@@ -46,15 +46,15 @@ Change = Literal["registered", "trust set", "revoked", "key added", "key rotated
 
 
 class AgentChange(Struct, frozen=True, kw_only=True):
-    """What was changed of an agent, and the entry of the votes log that says so."""
+    """A change to an agent, and the entry of the votes log that records it."""
 
     change: Change
     agent: str
     level: str
-    public: Annotated[str | None, Meta(description="The key that it is about.")]
+    public: Annotated[str | None, Meta(description="The public key that the change concerns.")]
     custody: str | None
     projects: list[str]
-    key_path: Annotated[str | None, Meta(description="Where the private key lies.")]
+    key_path: Annotated[str | None, Meta(description="Path of the private key.")]
     entry: int
     hash: str
     at: str
@@ -63,7 +63,7 @@ class AgentChange(Struct, frozen=True, kw_only=True):
 
 
 class ShownKey(Struct, frozen=True, kw_only=True):
-    """A key of an agent: valid from the entry `since` on, until the entry `until` that ended it."""
+    """An agent's key, valid from the entry `since` until the entry `until`."""
 
     public: str
     custody: Custody
@@ -74,82 +74,86 @@ class ShownKey(Struct, frozen=True, kw_only=True):
 
 
 def keys_of(tx: Tx, name: str) -> list[ShownKey]:
-    """Every key that an agent ever had, the oldest first."""
+    """Return every key that an agent ever had, oldest first."""
     rows: list[Any] = tx.execute(
         "SELECT public, custody, projects, from_idx, until_idx, ended FROM vote_key WHERE agent = ?"
         " ORDER BY from_idx, public",
         (name,),
     ).fetchall()
     return [
-        ShownKey(public=public.hex(), custody=custody, projects=told.split("\n"), since=since, until=until, ended=ended)
-        for public, custody, told, since, until, ended in rows
+        ShownKey(
+            public=public.hex(), custody=custody, projects=globs_text.split("\n"), since=since, until=until, ended=ended
+        )
+        for public, custody, globs_text, since, until, ended in rows
     ]
 
 
 def valid_key(tx: Tx, name: str, public: str) -> ShownKey:
-    """A key that an agent may sign with. Raises NotFound for no agent of that name, KeyNotValid for any other key."""
+    """Return the agent's key. Raises NotFound for an unknown agent, and KeyNotValid unless the key may sign."""
     verdicts.agent(tx, name)
     key = next((key for key in keys_of(tx, name) if key.public == public), None)
     if key is None:
         raise KeyNotValid(
-            f"the key {public[:16]}… is not one of agent {name} in this log",
-            f"`cortex agent key {name} --out FILE` with the admin key adds one",
+            f"the key {public[:16]}… does not belong to agent {name} in this log",
+            f"add a key with `cortex agent key {name} --out FILE`, which needs the admin key",
         )
     if key.ended is not None:
-        raise KeyNotValid(f"the key {public[:16]}… of agent {name} was {key.ended}", "sign with a key that is valid")
+        raise KeyNotValid(f"the key {public[:16]}… of agent {name} was {key.ended}", "sign with a valid key")
     return key
 
 
-def check_globs(given: list[str]) -> None:
-    """Raise Invalid for what is no text of one line."""
-    for glob in given:
+def check_globs(patterns: list[str]) -> None:
+    """Raise Invalid unless every glob is a single line of text."""
+    for glob in patterns:
         fields.check_name("a project", glob)
 
 
-def globs(given: list[str], default: list[str]) -> list[str]:
-    """The projects of a key as an event has them."""
-    return sorted(set(given)) or default
+def globs(patterns: list[str], default: list[str]) -> list[str]:
+    """Return a key's projects as an event stores them: sorted and without duplicates."""
+    return sorted(set(patterns)) or default
 
 
 def check_key(tx: Tx, log: Log, event: KeyChanged) -> None:
-    """Raise Forbidden where a key would get more projects than the one that signs for it, Conflict for a revoked agent.
+    """Raise Forbidden if a key would get more projects than its signer has, and Conflict for a revoked agent.
 
-    Whether the signing key is valid is for apply to say.
+    The validity of the signing key is checked when the event is applied.
     """
     if event.op == "revoke" or event.projects is None:
         return
     if verdicts.agent(tx, event.agent).level == "revoked":
-        raise Conflict(f"agent {event.agent} was revoked", f"`cortex agent trust {event.agent} LEVEL` takes it back")
+        raise Conflict(
+            f"agent {event.agent} was revoked", f"reinstate it with `cortex agent trust {event.agent} LEVEL`"
+        )
     if event.op == "add" and bytes.fromhex(event.by) == log.admin:
         return
-    held = next((key.projects for key in keys_of(tx, event.agent) if key.public == event.by), ALL)
-    wider = [glob for glob in event.projects if not any(_within(glob, other) for other in held)]
+    signer_projects = next((key.projects for key in keys_of(tx, event.agent) if key.public == event.by), ALL)
+    wider = [glob for glob in event.projects if not any(_is_subset(glob, other) for other in signer_projects)]
     if wider:
         raise Forbidden(
-            f"a key for {', '.join(held)} cannot give another one {', '.join(wider)}", "let the admin key sign for it"
+            f"a key that is limited to {', '.join(signer_projects)} cannot grant access to {', '.join(wider)}",
+            "sign the change with the admin key",
         )
 
 
-def _within(glob: str, other: str) -> bool:
-    """Whether all that one glob stands for is surely in the other."""
+def _is_subset(glob: str, other: str) -> bool:
+    """Check whether `other` is certain to match every project that `glob` matches."""
     literal = not set(glob) & set("*?[")
     return other in ("*", glob) or (literal and match_globs([other], glob))
 
 
 def propose(at: str, signed: Signed, change: Change, path: Path | None = None) -> Proposal[AgentChange]:
-    """One event of an agent, and the answer where it is in the log."""
+    """Propose one event about an agent, with the function that builds the response once it is applied."""
     event = signed.event
     assert isinstance(event, AgentRegistered | KeyChanged | TrustSet), "an event of an agent"
     public = None if isinstance(event, TrustSet) else event.key
 
-    def answer(tx: Tx, applied: list[Applied]) -> AgentChange:
+    def build_response(tx: Tx, applied: list[Applied]) -> AgentChange:
         return change_answer(tx, change, event.agent, public, path, applied[0].idx)
 
-    return Proposal(EventsOrdered(at=at, events=(signed,)), answer)
+    return Proposal(EventsOrdered(at=at, events=(signed,)), build_response)
 
 
 def change_answer(tx: Tx, change: Change, name: str, public: str | None, path: Path | None, entry: int) -> AgentChange:
-    """What an entry of the log changed of an agent."""
     keys = keys_of(tx, name)
     key = next((key for key in keys if key.public == public), None)
     row: Any = tx.execute("SELECT hash, timestamp FROM vote_ledger WHERE id = ?", (entry + 1,)).fetchone()
@@ -171,18 +175,19 @@ def change_answer(tx: Tx, change: Change, name: str, public: str | None, path: P
 
 
 def change_notes(change: Change, name: str, level: str, *, valid: bool) -> list[str]:
-    """What to say of an agent beside its change."""
-    told = []
+    notes = []
     if change == "registered" and level == "untrusted":
         until = f"until an admin vouches for it: `cortex agent trust {name} standard`"
-        told.append(f"its votes weigh nothing, and recall sets apart what it writes, {until}")
+        notes.append(f"its votes have no weight, and recall lists its facts separately, {until}")
     if not valid and level != "revoked":
-        told.append(f"it has no valid key left: `cortex agent key {name} --out FILE` adds one with the admin key")
-    return told
+        notes.append(
+            f"it has no valid key left; add one with `cortex agent key {name} --out FILE`, using the admin key"
+        )
+    return notes
 
 
 class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
-    """Say how far an agent is trusted."""
+    """Set an agent's trust level."""
 
     name: Name
     level: Annotated[Level, Meta(description="The new level.")]
@@ -199,16 +204,16 @@ class TrustAgent(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
 )
 async def trust(ctx: Context, request: TrustAgent) -> AgentChange:
-    """Vouch for an agent, or lower its trust, with the admin key.
+    """Set an agent's trust level, using the admin key.
 
-    Votes cast before keep their weight, but for those of an agent that is lowered: they count for no more than its
-    new level begins with.
+    Raising the level does not change the weight of earlier votes. Lowering it caps their weight at the initial weight
+    of the new level.
     """
     return await _set_trust(ctx, request.name, request.level, "trust set")
 
 
 class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
-    """End an agent, or one of its keys."""
+    """Revoke an agent, or one of its keys."""
 
     name: Name
     public: (
@@ -216,8 +221,8 @@ class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
             str,
             fields.pattern(
                 r"[0-9a-f]{8,64}",
-                "8 to 64 hex digits in small letters, as `cortex agent show` has them",
-                "Only this key: its public half or the start.",
+                "8 to 64 lowercase hex digits, as `cortex agent show` prints them",
+                "Revoke only this public key; a prefix is enough.",
             ),
         ]
         | None
@@ -235,9 +240,10 @@ class RevokeAgent(Request[AgentChange], frozen=True, kw_only=True):
     scope="admin",
 )
 async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
-    """End an agent with the admin key: none of its keys signs any more and its votes weigh nothing.
+    """Revoke an agent or one of its keys, using the admin key.
 
-    With `public` only that key ends, and the votes stay as they are.
+    A revoked agent's keys can no longer sign, and its votes have no weight. With `public`, only that key is revoked and
+    the votes are unchanged.
     """
     public = request.public
     if public is None:
@@ -246,7 +252,7 @@ async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
-        key = _key_like(tx, request.name, public)
+        key = _find_key_by_prefix(tx, request.name, public)
         event = KeyChanged(
             agent=request.name,
             at=at,
@@ -264,14 +270,14 @@ async def revoke(ctx: Context, request: RevokeAgent) -> AgentChange:
     return await ctx.journal.commit_events(decide)
 
 
-def _key_like(tx: Tx, name: str, start: str) -> str:
+def _find_key_by_prefix(tx: Tx, name: str, prefix: str) -> str:
     verdicts.agent(tx, name)
-    found = [key.public for key in keys_of(tx, name) if key.public.startswith(start)]
-    if len(found) == 1:
-        return found[0]
-    if found:
-        raise Conflict(f"{start} begins {len(found)} keys of agent {name}", "give more digits of it")
-    raise KeyNotValid(f"agent {name} has no key {start[:16]}…", f"`cortex agent show {name}` lists its keys")
+    matches = [key.public for key in keys_of(tx, name) if key.public.startswith(prefix)]
+    if len(matches) == 1:
+        return matches[0]
+    if matches:
+        raise Conflict(f"the prefix {prefix} matches {len(matches)} keys of agent {name}", "pass more digits")
+    raise KeyNotValid(f"agent {name} has no key {prefix[:16]}…", f"`cortex agent show {name}` lists its keys")
 
 
 async def _set_trust(
@@ -282,7 +288,7 @@ async def _set_trust(
 
     def decide(tx: Tx) -> Proposal[AgentChange]:
         if verdicts.agent(tx, name).level == level:
-            raise Conflict(f"agent {name} is {level} already", "nothing has to be done")
+            raise Conflict(f"agent {name} is already {level}", "no change is needed")
         event = TrustSet(
             agent=name, at=at, id=event_id, key=admin.public, log=log.origin, trust=level, v=events.VERSION
         )

@@ -13,7 +13,7 @@ from cortex.ops.verification.witnesses import LogName
 
 
 class SignedHead(Struct, frozen=True, kw_only=True):
-    """A signed state of a log. `signatures` counts that of the log's own key and those of witnesses."""
+    """A signed checkpoint. `signatures` counts the log's own signature and those of witnesses."""
 
     log: LogName
     origin: str
@@ -21,12 +21,12 @@ class SignedHead(Struct, frozen=True, kw_only=True):
     root: str
     at: str
     signatures: int
-    timestamped: Annotated[bool, Meta(description="Whether an RFC 3161 timestamp of it is kept.")]
+    timestamped: Annotated[bool, Meta(description="Whether it has an RFC 3161 timestamp.")]
     note: Annotated[str, Meta(description="The C2SP signed note.")]
 
 
 class CheckpointList(Struct, frozen=True, kw_only=True):
-    """Checkpoints, the newest first; `more` counts those that were left out."""
+    """Checkpoints, newest first. `more` counts those beyond the limit."""
 
     checkpoints: list[SignedHead]
     more: int
@@ -35,7 +35,9 @@ class CheckpointList(Struct, frozen=True, kw_only=True):
 class ListCheckpoints(Request[CheckpointList], frozen=True, kw_only=True):
     """List signed checkpoints."""
 
-    log: Annotated[LogName, Meta(description="transactions, the ledger of facts, or votes.")] = "transactions"
+    log: Annotated[LogName, Meta(description="Which log: transactions (the ledger of facts) or votes.")] = (
+        "transactions"
+    )
     limit: fields.Limit = limits.PAGE_DEFAULT
 
 
@@ -47,26 +49,30 @@ class ListCheckpoints(Request[CheckpointList], frozen=True, kw_only=True):
     http=("GET /v1/ledger/checkpoints",),
 )
 async def list_checkpoints(ctx: Context, request: ListCheckpoints) -> CheckpointList:
-    """The signed checkpoints of a log, the newest first: compare them with what you or a witness kept."""
+    """List a log's signed checkpoints, newest first.
+
+    Compare them with the copies that you or a witness saved.
+    """
 
     def run(tx: Tx) -> CheckpointList:
-        rows: list[Any] = tx.execute(_LISTED[request.log], (request.limit,)).fetchall()
+        rows: list[Any] = tx.execute(_CHECKPOINT_QUERIES[request.log], (request.limit,)).fetchall()
         return CheckpointList(
-            checkpoints=[_head(request.log, *row[:-1]) for row in rows], more=rows[0][-1] - len(rows) if rows else 0
+            checkpoints=[_build_signed_head(request.log, *row[:-1]) for row in rows],
+            more=rows[0][-1] - len(rows) if rows else 0,
         )
 
     return await ctx.database.read(run)
 
 
-def _head(log: LogName, origin: str, size: int, root: str, at: str, note: str, stamped: int) -> SignedHead:
-    # A line of signature begins with a dash; the text before them has none.
+def _build_signed_head(log: LogName, origin: str, size: int, root: str, at: str, note: str, stamped: int) -> SignedHead:
+    # Only signature lines start with an em dash.
     signatures = sum(line.startswith("\N{EM DASH} ") for line in note.splitlines())
     return SignedHead(
         log=log, origin=origin, size=size, root=root, at=at, signatures=signatures, timestamped=bool(stamped), note=note
     )
 
 
-_LISTED: dict[LogName, str] = {
+_CHECKPOINT_QUERIES: dict[LogName, str] = {
     "transactions": (
         "SELECT l.origin, c.tree_size, lower(hex(c.tree_root)), c.created_at, c.note, c.external_proof IS NOT NULL,"
         " (SELECT count(*) FROM ledger_checkpoint) FROM ledger_checkpoint AS c JOIN ledger_log AS l ON l.id = c.log"

@@ -24,7 +24,7 @@ from cortex.ops.verification.witnesses import StampedNote, StoredCheckpoint, Wit
 
 
 class LedgerHead(Struct, frozen=True, kw_only=True):
-    """A log's signed state. `vkey` is the key to hand to verifiers, `note` the C2SP signed note."""
+    """A log's signed state. `vkey` is the public key for verifiers, and `note` is the C2SP signed note."""
 
     origin: str
     vkey: str
@@ -36,7 +36,7 @@ class LedgerHead(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """0; 1 where a witness has seen another history, 3 where one could not be had."""
+        """1 if a witness has seen a different history, 3 if a witness failed, and otherwise 0."""
         return witnesses.exit_code(self.witnesses)
 
 
@@ -57,14 +57,15 @@ class MakeCheckpoint(Request[LedgerHead], frozen=True, kw_only=True):
     http=("POST /v1/ledger/checkpoint",),
 )
 async def checkpoint(ctx: Context, request: MakeCheckpoint) -> LedgerHead:
-    """Sign the ledger as it stands: origin, number of entries, Merkle root. Keep it elsewhere to detect rewriting.
+    """Sign a checkpoint of the ledger's current state.
 
-    Starts the ledger in a new file. `vkey` is what a verifier needs to trust this log (a line `log <vkey>`). The
-    configured witnesses take the checkpoint too.
+    A checkpoint holds the origin, the number of entries and the Merkle root. Save it elsewhere to detect rewriting. It
+    is also sent to the configured witnesses. A verifier needs `vkey`, as a line `log <vkey>`. In a new database, this
+    creates the ledger.
     """
-    state, found = await _seal(ctx)
-    head = LedgerHead(origin=state.origin, vkey=state.vkey, size=state.size, root=state.root.hex(), note=found.note)
-    return await witnesses.attest_head(ctx, head, found, witness=request.witness, timestamped=request.timestamp)
+    state, stored = await _seal(ctx)
+    head = LedgerHead(origin=state.origin, vkey=state.vkey, size=state.size, root=state.root.hex(), note=stored.note)
+    return await witnesses.attest_head(ctx, head, stored, witness=request.witness, timestamped=request.timestamp)
 
 
 async def _seal(ctx: Context) -> tuple[chain.LogState, StoredCheckpoint]:
@@ -82,10 +83,8 @@ async def _seal(ctx: Context) -> tuple[chain.LogState, StoredCheckpoint]:
 class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
     """Verify the ledger and every fact against it."""
 
-    incremental: Annotated[bool, Meta(description="Only what came since the last verification.")] = False
-    text: Annotated[bool, Meta(description="Also every fact's text and fields against the entry that recorded it.")] = (
-        True
-    )
+    incremental: Annotated[bool, Meta(description="Check only entries added since the last verification.")] = False
+    text: Annotated[bool, Meta(description="Also check each fact's text and fields against its ledger entry.")] = True
 
 
 @operation(
@@ -100,20 +99,20 @@ class VerifyLedger(Request[Verification], frozen=True, kw_only=True):
     slow=True,
 )
 async def verify(ctx: Context, request: VerifyLedger) -> Verification:
-    """Check every entry, link, checkpoint and fact, and compare with what was remembered outside the file.
+    """Check the ledger and the facts for tampering.
 
-    Also with what witnesses hold. What is found valid is remembered in your own folder for the next time. The
-    report claims no more than was checked.
+    Checks every entry, link, checkpoint and fact, and compares with witnesses and the last verification. A valid result
+    is saved in your Cortex home folder for next time. The report lists what was checked.
     """
     task = run.build_task(ctx, VerificationTask, incremental=request.incremental, text=request.text)
     return await run.verify_transactions(ctx, task)
 
 
 class AcceptLedger(Request[Verification], frozen=True, kw_only=True):
-    """Take the file as it is from now on."""
+    """Accept the database's current ledger as valid."""
 
 
-# No tool: whether a file was replaced on purpose is for people to say.
+# This is not an MCP tool, because only a person can say whether the database was replaced on purpose.
 @operation(
     "ledger.accept",
     effect="read",
@@ -123,20 +122,20 @@ class AcceptLedger(Request[Verification], frozen=True, kw_only=True):
     scope="admin",
 )
 async def accept(ctx: Context, request: AcceptLedger) -> Verification:
-    """Forget what was remembered of this file and take it as it is, after you replaced it on purpose.
+    """Accept the ledger after you replaced the database.
 
-    Verifies everything that the file itself can show, and remembers that.
+    Discards the saved result of earlier verifications, verifies the database by itself, and saves the new result.
     """
     task = run.build_task(ctx, VerificationTask, incremental=False, accept=True)
     return await run.verify_transactions(ctx, task)
 
 
 class ProofOfFact(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A proof that a fact is in the ledger, for someone who has only this and the log's key.
+    """A proof that a fact is in the ledger, which can be checked with only the log's public key.
 
-    `leaf` is the entry's bytes, `proof` a C2SP tlog-proof, `disclosure` the fact's fields and salt, from which the
-    entry's digest is recomputed. Saved as JSON it is what `verify-external` and `verify.py` read;
-    `path` is where it was saved.
+    `leaf` is the entry's bytes and `proof` is a C2SP tlog-proof. `disclosure` has the fact's fields and salt, from
+    which the entry's digest is recomputed. `verify-external` and `verify.py` read this object as JSON. `path` is the
+    file that it was saved to.
     """
 
     format: str
@@ -150,10 +149,10 @@ class ProveFact(Request[ProofOfFact], frozen=True, kw_only=True):
     """Prove that a fact is in the ledger."""
 
     id: fields.FactId
-    revision: Annotated[int, Meta(description="Which revision; the newest unless given.", ge=1)] | None = None
+    revision: Annotated[int, Meta(description="The revision to prove (default: the newest).", ge=1)] | None = None
     output: Annotated[fields.NewPath, Meta(description="File to write the proof to.")] | None = None
     text: Annotated[
-        bool, Meta(description="With the fact's text and salt; without, only that something was recorded.")
+        bool, Meta(description="Include the fact's text and salt; otherwise prove only that an entry exists.")
     ] = True
 
 
@@ -168,28 +167,33 @@ class ProveFact(Request[ProofOfFact], frozen=True, kw_only=True):
     confined=True,
 )
 async def prove(ctx: Context, request: ProveFact) -> ProofOfFact:
-    """Prove to an outsider that a fact was recorded: its entry, the way to a signed checkpoint, and its text."""
+    """Prove to a third party that a fact was recorded.
+
+    The proof contains the fact's entry, its text, and the Merkle path to a signed checkpoint.
+    """
     at = ctx.now()
 
     def build(tx: Tx) -> ProofOfFact:
         fact_id = lookup.resolve(tx, request.id, ctx.reach)
         state = checkpoint_signing.ensure_log(tx, ctx.node_key, at=at, actor=ctx.caller.actor)
-        row = _recorded(tx, fact_id, request.revision)
-        note = _note_above(tx, state, row[0], row[1], ctx.node_key)
+        row = _read_revision(tx, fact_id, request.revision)
+        note = _get_covering_note(tx, state, row[0], row[1], ctx.node_key)
         return ProofOfFact(
             format=proof.FORMAT,
             leaf=chain.leaf_bytes(tx, row[0], row[1]).decode(),
             proof=proof.prove_inclusion(chain.open_log(tx, row[0]), row[1], note),
-            disclosure=_disclosure(row[2:]) if request.text else None,
+            disclosure=_build_disclosure(row[2:]) if request.text else None,
         )
 
-    made = await ctx.database.write(build)
+    fact_proof = await ctx.database.write(build)
     if request.output is None:
-        return made
-    return structs.replace(made, path=await asyncio.to_thread(write_json.write_answer, made, request.output))
+        return fact_proof
+    return structs.replace(
+        fact_proof, path=await asyncio.to_thread(write_json.write_answer, fact_proof, request.output)
+    )
 
 
-def _recorded(tx: Tx, fact_id: str, number: int | None) -> tuple[Any, ...]:
+def _read_revision(tx: Tx, fact_id: str, number: int | None) -> tuple[Any, ...]:
     row: Any = tx.execute(
         f"SELECT r.log, r.idx, lower(hex(r.salt)), {lookup.SAID} FROM revision AS r"
         " WHERE r.fact_id = ? AND (? IS NULL OR r.number = ?)"
@@ -201,37 +205,37 @@ def _recorded(tx: Tx, fact_id: str, number: int | None) -> tuple[Any, ...]:
     return tuple(row)
 
 
-def _note_above(tx: Tx, state: chain.LogState, log: int, idx: int, key: NodeKey) -> str:
-    """The newest checkpoint that covers an entry. A log that does not go on from its last one is signed no more."""
+def _get_covering_note(tx: Tx, state: chain.LogState, log: int, idx: int, key: NodeKey) -> str:
+    """Return a checkpoint that covers an entry: a new one if the log is active and intact, or else a stored one."""
     if log == state.id:
         with suppress(Corrupt):
             return checkpoint_signing.seal(tx, state, key)
-    return _last_note(tx, log, idx)
+    return _find_stored_note(tx, log, idx)
 
 
-def _last_note(tx: Tx, log: int, idx: int) -> str:
+def _find_stored_note(tx: Tx, log: int, idx: int) -> str:
     row = tx.execute(
         "SELECT note FROM ledger_checkpoint WHERE log = ? AND tree_size > ? ORDER BY seq LIMIT 1", (log, idx)
     ).fetchone()
     if row is None:
         raise Unavailable(
-            "that entry is in another log, of which no checkpoint here covers it",
+            "the entry belongs to another log, and no checkpoint in this database covers it",
             "prove a newer revision, or try again after the next sync",
         )
     return str(row[0])
 
 
-def _disclosure(row: tuple[Any, ...]) -> dict[str, Any]:
-    salt, *held = row
-    said = zip(FACT_FIELDS, held, strict=True)
-    return {"salt": salt, "fields": {name: None if value is None else str(value) for name, value in said}}
+def _build_disclosure(row: tuple[Any, ...]) -> dict[str, Any]:
+    salt, *values = row
+    named_values = zip(FACT_FIELDS, values, strict=True)
+    return {"salt": salt, "fields": {name: None if value is None else str(value) for name, value in named_values}}
 
 
 class ExportedLedger(Struct, frozen=True, kw_only=True):
-    """What was exported, and the `others` logs of this file that were not.
+    """The result of an export. `others` lists the database's logs that were not exported.
 
-    `digest` is SHA-256 of the file (of a folder: leaves.jsonl with checkpoints.jsonl behind it).
-    `trust` is the line that a verifier's trust file needs; hand it over another way.
+    `digest` is the SHA-256 of the file, or for a folder, of leaves.jsonl followed by checkpoints.jsonl. `trust` is the
+    line for the verifier's trust file. Send it separately from the export.
     """
 
     path: str
@@ -247,11 +251,15 @@ class ExportedLedger(Struct, frozen=True, kw_only=True):
 
 
 class ExportLedger(Request[ExportedLedger], frozen=True, kw_only=True):
-    """Export the ledger for an outsider."""
+    """Export the ledger for a third party."""
 
-    path: Annotated[fields.NewPath, Meta(description="Folder, .zip, .json or .csv to make; must not exist yet.")]
-    format: Annotated[export.Format, Meta(description="By the path's ending unless given.")] | None = None
-    origin: Annotated[str, Meta(description="Which log; the active one unless given.", max_length=200)] | None = None
+    path: Annotated[fields.NewPath, Meta(description="Folder, .zip, .json or .csv to create; must not exist yet.")]
+    format: Annotated[export.Format, Meta(description="Export format (default: from the path's extension).")] | None = (
+        None
+    )
+    origin: Annotated[str, Meta(description="The log to export (default: the active one).", max_length=200)] | None = (
+        None
+    )
 
 
 @operation(
@@ -266,13 +274,14 @@ class ExportLedger(Request[ExportedLedger], frozen=True, kw_only=True):
     heavy=True,
 )
 async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
-    """Write the ledger's entries and checkpoints for an outsider. No fact's text is in it.
+    """Export the ledger for a third party to verify.
 
-    `verifier` is the one file of plain Python that checks it anywhere, without Cortex.
+    The export has entries and checkpoints, but no text of any fact. `verifier` is a single Python file that checks it
+    without Cortex.
     """
     target = fields.path_of(request.path)
     form = request.format or export.format_of(target)
-    # A log that does not go on from its last checkpoint is handed out as it was signed: who checks it finds why.
+    # If the log no longer extends its last checkpoint, export it as last signed. The verifier then shows the damage.
     with suppress(Corrupt):
         await _seal(ctx)
 
@@ -280,7 +289,7 @@ async def export_ledger(ctx: Context, request: ExportLedger) -> ExportedLedger:
         states = chain.logs(tx)
         known = [state.origin for state in states]
         if request.origin is not None and request.origin not in known:
-            raise NotFound(f"there is no log {request.origin!r} here", f"there is {', '.join(known)}")
+            raise NotFound(f"unknown log {request.origin!r}", f"choose one of: {', '.join(known)}")
         state = next((state for state in states if state.origin == request.origin), states[-1])
         bundle = export.build_bundle(tx, state, ctx.progress)
         export.write(bundle, target, form)
@@ -318,14 +327,14 @@ class LedgerEntry(Struct, frozen=True, kw_only=True):
 
 
 class LedgerHistory(Struct, frozen=True, kw_only=True):
-    """The entries that concern a fact, oldest first; they remain after it is forgotten."""
+    """The entries that concern a fact, oldest first. They remain after the fact is forgotten."""
 
     fact: str
     entries: list[LedgerEntry]
 
 
 class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
-    """Read what the ledger says of a fact."""
+    """Read a fact's ledger entries."""
 
     fact: fields.FactId
 
@@ -336,12 +345,12 @@ class ReadLedgerHistory(Request[LedgerHistory], frozen=True, kw_only=True):
     order="local",
     method="ledger_history",
     cli=(Cli("ledger history FACT"),),
-    mcp=Tool("trust", title="Read what the ledger says of a fact"),
+    mcp=Tool("trust", title="Read a fact's ledger entries"),
     http=("GET /v1/ledger/history/{fact}",),
     confined=True,
 )
 async def ledger_history(ctx: Context, request: ReadLedgerHistory) -> LedgerHistory:
-    """What the ledger says of a fact: who changed it and when, also after it was forgotten."""
+    """Show who changed a fact and when, even if it was forgotten."""
 
     def read(tx: Tx) -> LedgerHistory:
         fact_id = lookup.resolve(tx, request.fact, ctx.reach, forgotten=True)

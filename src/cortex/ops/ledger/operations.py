@@ -1,4 +1,4 @@
-"""What can be done with the ledger of facts."""
+"""The list of operations on the ledger of facts."""
 
 from cortex.ops.ledger import checkpoints, ledger, verify_external
 from cortex.ops.operation import Operation

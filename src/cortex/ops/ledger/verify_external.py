@@ -1,4 +1,4 @@
-"""The operation that checks what somebody exported of either log, with the offline verifier."""
+"""The operation that checks an export of either log with the offline verifier."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ EARLIER_FINDINGS_MAX = 100
 
 
 class ExternalReport(Struct, frozen=True, kw_only=True):
-    """What the offline verifier said: what it `checked`, its `findings`, and the `reason` why it could not."""
+    """The offline verifier's report. `reason` says why the export could not be checked, if so."""
 
     status: Literal["valid", "tampered", "unchecked"]
     origin: str
@@ -37,14 +37,14 @@ class VerifyExternal(Request[ExternalReport], frozen=True, kw_only=True):
     """Check an exported ledger or a proof."""
 
     path: Annotated[fields.FilePath, Meta(description="Exported folder, .zip or .json, or a proof.")]
-    trust: (
-        Annotated[fields.FilePath, Meta(description="File with the keys to believe, one `log <vkey>` a line.")] | None
-    ) = None
+    trust: Annotated[fields.FilePath, Meta(description="File of trusted keys, one `log <vkey>` per line.")] | None = (
+        None
+    )
     checkpoint: Annotated[
-        list[fields.FilePath], Meta(description="Files with checkpoints that you kept.", max_length=100)
+        list[fields.FilePath], Meta(description="Files with checkpoints that you saved.", max_length=100)
     ] = []
     receipts: Annotated[
-        list[fields.FilePath], Meta(description="Files with receipts of votes that you kept.", max_length=100)
+        list[fields.FilePath], Meta(description="Files with vote receipts that you saved.", max_length=100)
     ] = []
 
 
@@ -58,10 +58,13 @@ class VerifyExternal(Request[ExternalReport], frozen=True, kw_only=True):
     heavy=True,
 )
 async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalReport:
-    """Check what somebody exported of either log, with the offline verifier: needs the file and a key to trust."""
+    """Verify an exported ledger, votes log or proof.
+
+    This needs only the export and a trusted key, not the database.
+    """
     if (earlier := await asyncio.to_thread(_verify_earlier_log, request)) is not None:
         return earlier
-    # A command has the machine to itself; in a process that serves others one core is enough.
+    # A CLI command may use several cores. A server uses one, so that other requests are not delayed.
     jobs = min(VERIFY_JOBS_MAX, os.cpu_count() or 1) if ctx.caller.face == "cli" else 1
     report = await asyncio.to_thread(
         offline_verifier.verify_offline,
@@ -71,9 +74,9 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
         receipts=[fields.path_of(name) for name in request.receipts],
         jobs=jobs,
     )
-    found = {0: "valid", 1: "tampered"}.get(report.exit_code, "unchecked")
+    status = {0: "valid", 1: "tampered"}.get(report.exit_code, "unchecked")
     return ExternalReport(
-        status=cast("Literal['valid', 'tampered', 'unchecked']", found),
+        status=cast("Literal['valid', 'tampered', 'unchecked']", status),
         origin=report.origin,
         entries=report.leaves,
         checked=report.notes,
@@ -83,7 +86,7 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
 
 
 def _verify_earlier_log(request: VerifyExternal) -> ExternalReport | None:
-    """The report on a votes log of CORTEX 4; None for any other file."""
+    """Return the report on a CORTEX 4 votes log, or None for any other file."""
     from cortex.importers.cortex4 import votes_export  # rarely needed, and every command imports this module
 
     path = fields.path_of(request.path)
@@ -100,6 +103,6 @@ def _verify_earlier_log(request: VerifyExternal) -> ExternalReport | None:
         return structs.replace(report, status="tampered", findings=findings)
     report = structs.replace(report, checked=list(votes_export.describe_checks(log)))
     if request.trust is not None or request.checkpoint or request.receipts:
-        # Anyone can write this form: it must not pass for the signed log that the caller expects.
-        return structs.replace(report, reason="this form is unsigned, so keys, checkpoints and receipts do not apply")
+        # Anyone can forge this format, so it must not pass as the signed log that the caller expects.
+        return structs.replace(report, reason="this format is unsigned, so keys, checkpoints and receipts do not apply")
     return structs.replace(report, status="valid")

@@ -1,1 +1,1 @@
-"""Verifying both logs: on demand, in a worker process and on a schedule, against what outsiders keep."""
+"""Verification of both logs, on demand or on a schedule, including the comparison with witnesses and receipts."""

@@ -19,10 +19,10 @@ from cortex.memory.checks import fact_texts
 from cortex.ops.verification import runner
 from cortex.ops.verification.runner import NOTHING, LedgerTask
 
-# Every pass over the transactions logs, where none is left out. What is not incremental also has `structure`.
+# The passes of a complete verification. A non-incremental run also has `structure`.
 PASSES = frozenset({"schema", "integrity", "checkpoints", "text"})
 
-# The tables that the passes read, and so their indexes.
+# The tables that the passes read. Their indexes are checked too.
 _TABLES = (
     "transactions", "ledger_log", "ledger_node", "ledger_checkpoint", "project", "fact", "revision", "import_run",
     "attribution",
@@ -30,50 +30,52 @@ _TABLES = (
 
 
 class VerificationTask(LedgerTask, frozen=True, kw_only=True):
-    """The transactions logs, and the texts of their facts if `text`; against the `notes` that witnesses hold."""
+    """A task to verify the transactions logs and compare them with the witnesses' `notes`."""
 
     notes: list[WitnessNote] = []
 
 
 def verify(tx: Tx, task: VerificationTask, progress: Progress) -> Verification:
-    """Every pass over every log, on the snapshot of `tx`. What is valid is remembered outside the file."""
-    kept = runner.load_remembered(task)
+    """Run every pass over every log on the snapshot of `tx`. Save a valid result outside the database."""
+    verified = runner.load_remembered(task)
     key = NodeKey(Path(task.key))
-    report, remember = examine(
-        tx, key, kept, text=task.text, incremental=task.incremental, progress=progress, notes=task.notes
+    report, to_save = examine(
+        tx, key, verified, text=task.text, incremental=task.incremental, progress=progress, notes=task.notes
     )
     if report.ok:
-        # Another verification may have remembered more meanwhile: what is remembered never shrinks by itself.
+        # Another verification may have saved a longer log in the meantime, and the saved state must never shrink.
 
-        def change(newer: verified_state.VerifiedState) -> verified_state.VerifiedState:
+        def merge_state(newer: verified_state.VerifiedState) -> verified_state.VerifiedState:
             before = NOTHING if task.accept else newer
-            return structs.replace(newer, logs=[_longer(log, before.log_state(log.origin)) for log in remember])
+            return structs.replace(newer, logs=[_pick_longer(log, before.log_state(log.origin)) for log in to_save])
 
-        report = structs.replace(report, not_remembered=runner.update_remembered(task, change))
+        report = structs.replace(report, not_remembered=runner.update_remembered(task, merge_state))
     return report
 
 
-def _longer(one: verified_state.VerifiedLog, other: verified_state.VerifiedLog | None) -> verified_state.VerifiedLog:
+def _pick_longer(
+    log: verified_state.VerifiedLog, other: verified_state.VerifiedLog | None
+) -> verified_state.VerifiedLog:
     if other is None:
-        return one
-    chosen = one if (one.size, one.text_size) >= (other.size, other.text_size) else other
-    key_records = max(one.key_records, other.key_records)
-    return structs.replace(chosen, whole_at=max(one.whole_at, other.whole_at), key_records=key_records)
+        return log
+    chosen = log if (log.size, log.text_size) >= (other.size, other.text_size) else other
+    key_records = max(log.key_records, other.key_records)
+    return structs.replace(chosen, whole_at=max(log.whole_at, other.whole_at), key_records=key_records)
 
 
 def examine(
-    tx: Tx, key: NodeKey, kept: verified_state.VerifiedState, *, text: bool, incremental: bool, progress: Progress,
+    tx: Tx, key: NodeKey, verified: verified_state.VerifiedState, *, text: bool, incremental: bool, progress: Progress,
     notes: Iterable[WitnessNote] = (),
 ) -> tuple[Verification, list[verified_state.VerifiedLog]]:  # fmt: skip
-    """Every pass, against what was `kept` and what witnesses hold.
+    """Run every pass, comparing with the verified state and the witnesses' notes.
 
-    Returns the report and what is to be remembered if it is good.
+    Return the report, and the state to save if the report is valid.
     """
     findings = Findings()
     passes = ["schema"]
     states: list[chain.LogState] = []
     checked: list[LogChecked] = []
-    remember: list[verified_state.VerifiedLog] = []
+    to_save: list[verified_state.VerifiedLog] = []
     revisions = erased = 0
     readable = runner.check_schema(tx, findings)
     if readable:
@@ -82,21 +84,21 @@ def examine(
             passes.append("structure")
         with unforeseen(findings, "the log", "TREE_STATE"):
             states = chain.logs(tx)
-            checked, remember = _check_logs(tx, states, kept, key, findings, incremental, progress)
+            checked, to_save = _check_logs(tx, states, verified, key, findings, incremental, progress)
             compare.compare(tx, states, notes, findings)
         with unforeseen(findings, "the API key records", "KEY_RECORD"):
-            known = attribution.ChainHead(*max((log.key_records for log in kept.logs), default=(0, "")))
+            known = attribution.ChainHead(*max((log.key_records for log in verified.logs), default=(0, "")))
             size, hashed = attribution.check(tx, findings, known, incremental=incremental)
-            remember = [structs.replace(log, key_records=(size, hashed)) for log in remember]
+            to_save = [structs.replace(log, key_records=(size, hashed)) for log in to_save]
         passes += ["integrity", "checkpoints"]
     if text and readable:
-        since = {state.id: _texts_checked(kept, state) for state in states if incremental}
+        since = {state.id: _count_checked_texts(verified, state) for state in states if incremental}
         with unforeseen(findings, "the texts of facts"):
             revisions, erased = fact_texts.check(tx, findings, since=since, progress=progress)
         passes.append("text")
-        remember = [structs.replace(log, text_size=log.size) for log in remember]
+        to_save = [structs.replace(log, text_size=log.size) for log in to_save]
     if text and not incremental:
-        remember = [structs.replace(log, whole_at=log.verified_at) for log in remember]
+        to_save = [structs.replace(log, whole_at=log.verified_at) for log in to_save]
     report = Verification(
         ok=not findings.list,
         findings=findings.list,
@@ -108,23 +110,23 @@ def examine(
         erased=erased,
         not_remembered=None,
     )
-    return report, remember
+    return report, to_save
 
 
 def _check_logs(
     tx: Tx,
     states: list[chain.LogState],
-    kept: verified_state.VerifiedState,
+    verified: verified_state.VerifiedState,
     key: NodeKey,
     findings: Findings,
     incremental: bool,
     progress: Progress,
 ) -> tuple[list[LogChecked], list[verified_state.VerifiedLog]]:
     checked: list[LogChecked] = []
-    remember: list[verified_state.VerifiedLog] = []
+    to_save: list[verified_state.VerifiedLog] = []
     for state in states:
         own = runner.own_vkey(key, state.origin)
-        before = kept.log_state(state.origin)
+        before = verified.log_state(state.origin)
         log, after = verification.unread_log(state), None
         with unforeseen(findings, "the log", origin=state.origin):
             log, after = verification.check(
@@ -132,61 +134,69 @@ def _check_logs(
             )
         checked.append(log)
         if after is not None:
-            earlier = {"whole_at": before.whole_at if before else "", "text_size": _texts_checked(kept, state)}
-            remember.append(structs.replace(after, verified_at=times.now(), **earlier))
+            earlier = {
+                "whole_at": before.whole_at if before else "",
+                "text_size": _count_checked_texts(verified, state),
+            }
+            to_save.append(structs.replace(after, verified_at=times.now(), **earlier))
     if change_order.is_merged(tx):
         _check_predecessor(tx, findings)
     else:
         _check_order(tx, states, checked, findings)
     for number, table, code in tx.execute(_STRAY_ROWS):
-        findings.add(str(code), f"{table} has rows of log {number}, and there is no such log")
-    held = {state.origin for state in states}
-    for before in kept.logs:
-        if before.origin not in held:
+        findings.add(str(code), f"{table} has rows of the unknown log {number}")
+    origins = {state.origin for state in states}
+    for before in verified.logs:
+        if before.origin not in origins:
             findings.add(
                 "ROLLBACK",
-                f"the log that had {counted(before.size, 'entry', 'entries')} at {before.verified_at} is gone",
+                f"the log that had {counted(before.size, 'entry', 'entries')} at {before.verified_at} is missing",
                 origin=before.origin,
             )
-    return checked, remember
+    return checked, to_save
 
 
-def _texts_checked(kept: verified_state.VerifiedState, state: chain.LogState) -> int:
-    """Up to which entry of a log the texts were checked before."""
-    before = kept.log_state(state.origin)
+def _count_checked_texts(verified: verified_state.VerifiedState, state: chain.LogState) -> int:
+    """Return the number of entries whose texts an earlier verification checked."""
+    before = verified.log_state(state.origin)
     return 0 if before is None else min(before.text_size, state.size)
 
 
 def _check_order(tx: Tx, states: list[chain.LogState], checked: list[LogChecked], findings: Findings) -> None:
-    """The last log is the active one, and each but the first names the log before it as that log is."""
+    """Check that the last log is the active one, and that each log names its predecessor's origin, size and root."""
     before: LogChecked | None = None
     for state, log in zip(states, checked, strict=True):
         if state.active != (state is states[-1]):
-            findings.add("TREE_STATE", "another log than the last one is active", origin=state.origin)
-        named = value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
+            findings.add("TREE_STATE", "the active log is not the last one", origin=state.origin)
+        parent = value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
         expected = None if before is None else f"{before.origin} {before.size} {before.root}"
-        if named != expected:
-            told = f"it goes on from {named}, and before it is {expected}"
-            findings.add("HISTORY_REWRITTEN", told, origin=state.origin, entry=0)
+        if parent != expected:
+            message = f"the log claims to continue {parent}, but the previous log is {expected}"
+            findings.add("HISTORY_REWRITTEN", message, origin=state.origin, entry=0)
         before = log
 
 
 def _check_predecessor(tx: Tx, findings: Findings) -> None:
-    """In a merged file, the log that the active one continues is held as it is named, though it may have grown.
+    """In a merged database, check that the active log's predecessor is stored as named. It may have grown since.
 
-    Other nodes' logs arrive in any order, and may continue a fork that was given up since.
+    Other nodes' logs are not checked. They arrive in any order, and may continue a fork that was later abandoned.
     """
     state = chain.active_log(tx)
-    named = state and value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
-    if state is None or named is None:
+    parent = state and value(tx, "SELECT parent FROM transactions WHERE log = ? AND idx = 0", (state.id,))
+    if state is None or parent is None:
         return
-    origin, size, root = str(named).split(" ")
+    origin, size, root = str(parent).split(" ")
     before = chain.find_log(tx, origin)
     if before is None or before.size < int(size) or chain.open_log(tx, before.id).compute_root(int(size)).hex() != root:
-        findings.add("HISTORY_REWRITTEN", f"it goes on from {named}, which is not held", origin=state.origin, entry=0)
+        findings.add(
+            "HISTORY_REWRITTEN",
+            f"the log continues {parent}, which is not in this database",
+            origin=state.origin,
+            entry=0,
+        )
 
 
-# Which logs the entries name, found by seeking; a scan would read every entry.
+# Find the log ids of the entries by index seeks, because a scan would read every entry.
 _STRAY_ROWS = """
 WITH RECURSIVE named (log) AS (
     SELECT min(log) FROM transactions

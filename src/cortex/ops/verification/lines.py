@@ -29,7 +29,7 @@ def describe_failure(report: Verification | VotesReport) -> str:
 def describe_unchecked(report: Verification | VotesReport, totals: str, escape: Callable[[str], str]) -> str:
     """Describe a run that found nothing wrong but could not read a witness or a receipt."""
     missing = "; ".join(map(escape, report.unchecked))
-    return f"could not check everything: nothing wrong in what was read ({totals}), but {missing}"
+    return f"could not check everything: no problems in what was read ({totals}), but {missing}"
 
 
 def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) -> str:
@@ -37,7 +37,7 @@ def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) ->
     if not report.ok:
         return describe_failure(report)
     if report.origin is None:
-        return "nothing was checked: this file has no votes log yet"
+        return "nothing was checked: this database has no votes log yet"
     skipped = ", ".join(word for name, word in _OPTIONAL_PASSES.items() if name not in report.passes)
     rest = f"; not checked: {skipped}" if skipped else ""
     totals = f"{counted(report.votes, 'vote')}, {counted(report.merkle_roots, 'Merkle root')}{rest}"
@@ -45,15 +45,15 @@ def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) ->
         return describe_unchecked(report, totals, escape)
     if report.checked_from:
         new_entries = count_entries(report.size - report.checked_from)
-        return f"nothing wrong in what is new ({new_entries} of {report.size:,}{rest})"
+        return f"no problems in the new entries ({new_entries} of {report.size:,}{rest})"
     return f"chain valid ({totals})"
 
 
 def list_outside_notes(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
-    """Yield the comparisons with witnesses and receipts, and why the result could not be remembered."""
+    """Yield the comparisons with witnesses and receipts, and any reason why the result could not be saved."""
     yield from map(escape, report.outside)
     if report.not_remembered is not None:
-        yield f"not remembered: {escape(report.not_remembered)}"
+        yield f"result not saved: {escape(report.not_remembered)}"
 
 
 def list_findings(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:

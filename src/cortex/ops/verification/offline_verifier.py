@@ -1,4 +1,4 @@
-"""The offline verifier, which outsiders run by itself: where it is, and what it says. Loaded when it is first asked."""
+"""The path of the standalone verifier (`verify.py`), and a wrapper that imports it on first use."""
 
 import importlib
 from pathlib import Path
@@ -7,6 +7,6 @@ from typing import Any
 PATH = Path(__file__).parents[2] / "verify.py"
 
 
-def verify_offline(*given: Any, **options: Any) -> Any:
-    """What `verify_path` of the verifier reports. Blocks."""
-    return importlib.import_module("cortex.verify").verify_path(*given, **options)
+def verify_offline(*args: Any, **options: Any) -> Any:
+    """Call the verifier's `verify_path`. This blocks."""
+    return importlib.import_module("cortex.verify").verify_path(*args, **options)

@@ -1,4 +1,4 @@
-"""Holding the votes log against receipts: a part of a file at a time, and only what came since where that is wanted."""
+"""Comparison of the votes log with receipt files, in chunks and optionally resuming from the last run."""
 
 import asyncio
 from collections.abc import Callable, Iterable
@@ -25,9 +25,9 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class ReceiptsHeld:
-    """What came of comparing receipts; `unread` says which files could not be read.
+    """The result of comparing receipts. `unread` describes the files that could not be read.
 
-    `marks` is how far the agents' own files are compared now; None where other files were given.
+    `marks` records how far each local receipt file was compared. It is None if the caller named the files.
     """
 
     checked: ReceiptsChecked
@@ -40,28 +40,29 @@ class ReceiptsHeld:
 
     @property
     def summary(self) -> list[str]:
-        """What there is to say of it."""
+        """The lines for the report."""
         checked = self.checked
         if not self.files:
             return ["receipts: none"]
-        before = "; those before were compared by an earlier run" if self.resumed else ""
-        told = [f"receipts: {checked.compared:,} compared{before}"]
+        before = "; earlier ones were compared by a previous run" if self.resumed else ""
+        lines = [f"receipts: {checked.compared:,} compared{before}"]
         if checked.others:
-            told.append(f"receipts: {checked.others:,} are of other logs")
+            lines.append(f"receipts: {checked.others:,} belong to other logs")
         if checked.ahead:
-            missing = "are of entries that are not there yet, or that no key of the log signed"
-            told.append(f"receipts: {checked.ahead:,} {missing}")
-        return told
+            missing = "are for future entries, or are not signed by any key of the log"
+            lines.append(f"receipts: {checked.ahead:,} {missing}")
+        return lines
 
 
 class _UnreadError(Exception):
-    """A file of receipts that lies here cannot be read: that is told, and ends nothing."""
+    """A local receipt file cannot be read. This is reported, and verification continues."""
 
 
 async def in_thread(task: VoteTask, run: Callable[[], T]) -> T:
-    """What `run` returns. It may take a while, so it is not for an event loop that others use.
+    """Run a slow function without blocking a shared event loop.
 
-    A task that stands back has a loop of its own, in a thread that nothing waits for at the end of the process.
+    A background task (`nice`) calls it directly. Such a task has its own loop in a daemon thread, whereas a pool thread
+    would delay the exit of the process.
     """
     return run() if task.nice else await asyncio.to_thread(run)
 
@@ -70,42 +71,44 @@ async def compare(
     ctx: Context,
     task: VoteTask,
     report: VoteVerification,
-    given: list[Path] | None,
-    known: Iterable[ReceiptsMark],
+    paths: list[Path] | None,
+    saved_marks: Iterable[ReceiptsMark],
     *,
     wanted: bool,
 ) -> ReceiptsHeld:
-    """Hold the log of a report against the files of receipts that are `given`, else those here, from their marks on.
+    """Compare the log with the receipt files in `paths`, or else with the local ones, resuming from their marks.
 
-    Of the files that lie here those that cannot be read are told of; of those given it is an error. With `wanted` the
-    receipts are returned that the log does not bear out.
+    An unreadable local file is only reported, but an unreadable file in `paths` is an error. With `wanted`, the result
+    includes the receipts that do not match the log.
     """
-    held = ReceiptsHeld(ReceiptsChecked(wanted=wanted))
+    outcome = ReceiptsHeld(ReceiptsChecked(wanted=wanted))
     origin = report.origin
-    assert origin is not None, "what has no origin is held against nothing"
-    verified = _Verified(origin, report.size)
+    assert origin is not None, "only a log with an origin can be compared"
+    verified = _VerifiedExtent(origin, report.size)
     try:
-        held.own = set(await in_thread(task, lambda: comparison.own_files(ctx.settings.home, origin)))
+        outcome.own = set(await in_thread(task, lambda: comparison.own_files(ctx.settings.home, origin)))
     except CortexError as error:
-        held.unread.append(f"receipts: {error.message}")
-    if given is not None:
-        for path in given:
-            await _File(ctx, task, path, held, verified, named=True).compare(None)
-        return held
-    marks, held.marks = {mark.name: mark for mark in known}, []
-    for path in sorted(held.own):
+        outcome.unread.append(f"receipts: {error.message}")
+    if paths is not None:
+        for path in paths:
+            await _ReceiptFile(ctx, task, path, outcome, verified, is_explicit=True).compare(None)
+        return outcome
+    marks, outcome.marks = {mark.name: mark for mark in saved_marks}, []
+    for path in sorted(outcome.own):
         try:
-            mark = await _File(ctx, task, path, held, verified, named=False).compare(marks.get(path.name))
+            mark = await _ReceiptFile(ctx, task, path, outcome, verified, is_explicit=False).compare(
+                marks.get(path.name)
+            )
         except _UnreadError as error:
-            held.unread.append(f"receipts {path.name}: cannot be read ({error})")
+            outcome.unread.append(f"receipts {path.name}: cannot be read ({error})")
             continue
-        held.marks += [] if mark is None else [mark]
-    return held
+        outcome.marks += [] if mark is None else [mark]
+    return outcome
 
 
 @dataclass(frozen=True, slots=True)
-class _Verified:
-    """Up to where the log was verified: what was appended since is in no root that is remembered."""
+class _VerifiedExtent:
+    """The verified part of the log. Entries that were appended later are not covered by any saved root."""
 
     origin: str
     size: int
@@ -114,34 +117,41 @@ class _Verified:
         return receipt.idx < self.size or receipt.ballot.get("log") != self.origin
 
 
-class _File:
-    """One file of receipts that is compared."""
+class _ReceiptFile:
+    """The comparison of one receipt file with the log."""
 
     def __init__(
-        self, ctx: Context, task: VoteTask, path: Path, held: ReceiptsHeld, verified: _Verified, *, named: bool
+        self,
+        ctx: Context,
+        task: VoteTask,
+        path: Path,
+        outcome: ReceiptsHeld,
+        verified: _VerifiedExtent,
+        *,
+        is_explicit: bool,
     ) -> None:
-        self._ctx, self._task, self._path, self._held, self._named = ctx, task, path, held, named
+        self._ctx, self._task, self._path, self._outcome, self._is_explicit = ctx, task, path, outcome, is_explicit
         self._verified = verified
-        self._side = OutsideEvidence(held.findings, held.own, held.checked)
-        # Where the receipts begin that are compared again the next time.
-        self._open: list[int] = []
+        self._evidence = OutsideEvidence(outcome.findings, outcome.own, outcome.checked)
+        # Offsets from which receipts must be compared again in the next run.
+        self._recheck_offsets: list[int] = []
 
     async def compare(self, mark: ReceiptsMark | None) -> ReceiptsMark | None:
-        """Compare what follows the mark. Returns the next one."""
-        reading = ReceiptsReading(self._path, mark, lenient=not self._named)
+        """Compare the receipts after the mark, and return the next mark."""
+        reading = ReceiptsReading(self._path, mark, lenient=not self._is_explicit)
         try:
             if not await self._read(reading.open):
-                self._check_named()
+                self._raise_if_explicit()
                 return None
-            self._held.files += 1
-            self._held.resumed += reading.start > 0
-            places = await self._doubtful(reading)
-            if await self._look_again(reading, places):
-                # What is ahead may be missed once the log has grown.
-                self._open.append(places[0])
+            self._outcome.files += 1
+            self._outcome.resumed += reading.start > 0
+            offsets = await self._find_suspect_offsets(reading)
+            if await self._recheck(reading, offsets):
+                # A receipt for a future entry may turn out to be missing once the log has grown.
+                self._recheck_offsets.append(offsets[0])
             if reading.odd:
                 raise _UnreadError(reading.odd[0].message)
-            return await self._read(lambda: reading.mark(min(self._open, default=None)))
+            return await self._read(lambda: reading.mark(min(self._recheck_offsets, default=None)))
         finally:
             reading.close()
 
@@ -149,66 +159,66 @@ class _File:
         try:
             return await in_thread(self._task, run)
         except CortexError as error:
-            if self._named:
+            if self._is_explicit:
                 raise
             raise _UnreadError(error.message) from None
 
-    def _check_named(self) -> None:
-        """A file that went away meanwhile has nothing to say; raise NotFound for one that was named."""
-        if self._named:
-            raise NotFound(f"{self._path} is not there", "give the file in which the agent keeps its receipts")
+    def _raise_if_explicit(self) -> None:
+        """Raise NotFound if the caller named this missing file. A local file that has just vanished is ignored."""
+        if self._is_explicit:
+            raise NotFound(f"{self._path} does not exist", "pass the file in which the agent stores its receipts")
 
-    async def _doubtful(self, reading: ReceiptsReading) -> list[int]:
-        """Where the receipts stand of ballots of which the log does not have the entry."""
-        found: dict[str, list[int]] = {}
+    async def _find_suspect_offsets(self, reading: ReceiptsReading) -> list[int]:
+        """Return the file offsets of receipts whose ballots are not in the log."""
+        offsets_by_ballot: dict[str, list[int]] = {}
         count = 0
         while part := await self._read(reading.part):
-            doubts = await self._ctx.database.read(partial(self._doubts, part))
+            doubts = await self._ctx.database.read(partial(self._flag_suspects, part))
             for placed, doubted in zip(part, doubts, strict=True):
                 receipt = placed.receipt
-                if not self._open and not self._verified.covers(receipt):
-                    self._open.append(placed.place)
+                if not self._recheck_offsets and not self._verified.covers(receipt):
+                    self._recheck_offsets.append(placed.place)
                 if doubted:
-                    found.setdefault(receipt.key, []).append(placed.place)
+                    offsets_by_ballot.setdefault(receipt.key, []).append(placed.place)
                     count += 1
-                elif found and receipt.is_of_its_leaf:
-                    # It was handed in again: the entry is at another place than a receipt before said.
-                    count -= len(found.pop(receipt.key, ()))
+                elif offsets_by_ballot and receipt.is_of_its_leaf:
+                    # The ballot was resubmitted, so its entry is at a different index than its earlier receipts say.
+                    count -= len(offsets_by_ballot.pop(receipt.key, ()))
             await self._read(partial(self._check_count, count))
             self._ctx.progress(part[-1].place, reading.end, "bytes of receipts")
-        return sorted(place for places in found.values() for place in places)
+        return sorted(place for places in offsets_by_ballot.values() for place in places)
 
     def _check_count(self, count: int) -> None:
         if count > limits.RECEIPTS_MAX:
-            told = f"{self._path} holds more than {limits.RECEIPTS_MAX} receipts that the log does not bear out"
-            raise TooLarge(f"{told} (RECEIPTS_MAX)", "move the file away, keep it")
+            message = f"{self._path} has more than {limits.RECEIPTS_MAX} receipts that do not match the log"
+            raise TooLarge(f"{message} (RECEIPTS_MAX)", "move the file elsewhere, and keep it as evidence")
 
-    def _doubts(self, part: list[PlacedReceipt], tx: Tx) -> list[bool]:
+    def _flag_suspects(self, part: list[PlacedReceipt], tx: Tx) -> list[bool]:
         log = logs.state(tx)
-        if log is not None:  # else it went just now, which the next run says
-            with unforeseen(self._held.findings, "the receipts", origin=log.origin):
-                return self._side.doubtful(tx, log, (placed.receipt for placed in part))
+        if log is not None:  # otherwise the log has just vanished, which the next run reports
+            with unforeseen(self._outcome.findings, "the receipts", origin=log.origin):
+                return self._evidence.doubtful(tx, log, (placed.receipt for placed in part))
         return [False] * len(part)
 
-    async def _look_again(self, reading: ReceiptsReading, places: list[int]) -> int:
-        """Compare all that is known of some ballots. Returns how many are of entries that are not there yet."""
-        before = self._held.checked.ahead
-        doubtful = SuspectReceipts(self._path)
-        reading.reread_at(places)
+    async def _recheck(self, reading: ReceiptsReading, offsets: list[int]) -> int:
+        """Compare all receipts of the suspect ballots. Return the number that are for future entries."""
+        before = self._outcome.checked.ahead
+        suspects = SuspectReceipts(self._path)
+        reading.reread_at(offsets)
         while part := await self._read(reading.part):
-            await self._ctx.database.read(partial(self._weigh, part, doubtful))
-        claimed = list(doubtful.claims)
+            await self._ctx.database.read(partial(self._collect_claims, part, suspects))
+        claimed = list(suspects.claims)
         for start in range(0, len(claimed), limits.RECEIPTS_PART):
-            some = claimed[start : start + limits.RECEIPTS_PART]
-            await self._ctx.database.read(partial(self._compare, doubtful, some))
-        return self._held.checked.ahead - before
+            chunk = claimed[start : start + limits.RECEIPTS_PART]
+            await self._ctx.database.read(partial(self._compare, suspects, chunk))
+        return self._outcome.checked.ahead - before
 
-    def _weigh(self, part: list[PlacedReceipt], doubtful: SuspectReceipts, tx: Tx) -> None:
+    def _collect_claims(self, part: list[PlacedReceipt], doubtful: SuspectReceipts, tx: Tx) -> None:
         log = logs.state(tx)
         if log is not None:
-            self._side.weigh(tx, log, (placed.receipt for placed in part), doubtful)
+            self._evidence.weigh(tx, log, (placed.receipt for placed in part), doubtful)
 
     def _compare(self, doubtful: SuspectReceipts, places: list[ReceiptPlace], tx: Tx) -> None:
         log = logs.state(tx)
         if log is not None:
-            self._side.receipts(tx, log, doubtful, places)
+            self._evidence.receipts(tx, log, doubtful, places)

@@ -1,4 +1,4 @@
-"""Verifications as they are run: here or in a worker, held against outside memory, written down, told where need be."""
+"""Verification runs: execute the passes, compare with witnesses and receipts, record the run and raise alerts."""
 
 import asyncio
 import shlex
@@ -31,7 +31,7 @@ from cortex.votes.receipts.comparison import OutsideEvidence, ReceiptsChecked
 from cortex.votes.receipts.receipt import AgentReceipt
 from cortex.votes.receipts.receipt_file import put_aside
 
-# How many of the transactions logs of a file are held against witnesses, the newest first.
+# The number of transactions logs that are compared with witnesses, newest first.
 WITNESSED_LOGS_MAX = 100
 
 Task = TypeVar("Task", bound=LedgerTask)
@@ -41,12 +41,12 @@ Result = TypeVar("Result", bound=Struct)
 class VotesReport(VoteVerification, frozen=True, kw_only=True):
     """The report of a verification of the votes log."""
 
-    outside: Annotated[list[str], Meta(description="What others keep of the log, and how it compares.")]
-    unchecked: Annotated[list[str], Meta(description="What others keep of the log that could not be read.")]
+    outside: Annotated[list[str], Meta(description="The witnesses and receipts, and how they compare with the log.")]
+    unchecked: Annotated[list[str], Meta(description="The witnesses and receipts that could not be read.")]
 
     @property
     def exit_code(self) -> int:
-        """0 valid, 1 tampered, 3 where there was no log to check, or something to compare with could not be read."""
+        """0 if valid, 1 if tampered with, 3 if there was no log or a witness or receipt could not be read."""
         if not self.ok:
             return 1
         return 3 if self.origin is None or self.unchecked else 0
@@ -68,7 +68,7 @@ async def _run_task(
 ) -> Result:
     """Verify a log of `size` entries, in a worker process if it would otherwise delay other callers."""
     would_delay_others = bool(task.nice) or (not ctx.caller.alone and size > limits.VERIFY_INLINE_LEAVES)
-    # An edge device has no memory for a second process.
+    # An edge device does not have enough RAM for a second process.
     if not would_delay_others or ctx.settings.edge_mode == "on":
         return await ctx.database.read(lambda tx: verify(tx, task, ctx.progress))
     background_task = structs.replace(task, nice=limits.WATCH_NICENESS)
@@ -77,42 +77,42 @@ async def _run_task(
 
 
 async def verify_transactions(ctx: Context, task: VerificationTask) -> Verification:
-    """Verify the transactions logs, also against what witnesses hold of them."""
+    """Verify the transactions logs, and compare them with their witnesses."""
     started_at = ctx.now()
-    size, notes = await _before(ctx, task)
+    size, notes = await _read_size_and_notes(ctx, task)
     task = structs.replace(task, notes=notes.held)
     report = await _run_task(ctx, task, size, facts_log.verify, Verification)
-    unread = _storable(notes.unread)
-    report = structs.replace(report, outside=[*_storable(notes.told), *unread], unchecked=unread)
+    unread = _sanitize_lines(notes.unread)
+    report = structs.replace(report, outside=[*_sanitize_lines(notes.told), *unread], unchecked=unread)
     run = _build_run(ctx, chain.LOG, task, report, started_at, size=sum(log.size for log in report.logs))
-    unwritten = await _finish(ctx, run, report.logs[-1].origin if report.logs else None, report.unchecked)
-    return structs.replace(report, not_remembered=_all(report.not_remembered, unwritten))
+    record_error = await _record_and_alert(ctx, run, report.logs[-1].origin if report.logs else None, report.unchecked)
+    return structs.replace(report, not_remembered=_join_messages(report.not_remembered, record_error))
 
 
-async def _before(ctx: Context, task: VerificationTask) -> tuple[int, WitnessNotes]:
-    """How many entries there are to verify, and what witnesses hold of their logs, which is read before the logs are.
+async def _read_size_and_notes(ctx: Context, task: VerificationTask) -> tuple[int, WitnessNotes]:
+    """Return the number of entries to verify and the witnesses' notes, which must be read before the logs.
 
-    No more is read here: what else stands there is for the passes to read, which tell what is wrong with it.
+    Read as little as possible here. Only the passes can report damaged data properly.
     """
     try:
-        size, origins = await ctx.database.read(_logs)
+        size, origins = await ctx.database.read(_read_size_and_origins)
     except CortexError:
-        # The table is not as Cortex made it. To find that takes no time.
+        # The table was altered. The schema pass reports that quickly, so no worker is needed.
         return 0, WitnessNotes()
-    named = origins[:WITNESSED_LOGS_MAX]
+    compared = origins[:WITNESSED_LOGS_MAX]
 
     def read() -> WitnessNotes:
-        return witness_notes.read(ctx.settings, named, "cortex ledger checkpoint")
+        return witness_notes.read(ctx.settings, compared, "cortex ledger checkpoint")
 
-    # A task that stands back has a loop of its own, in a thread that nothing waits for at the end of the process.
+    # A background task has its own loop in a daemon thread. A pool thread would delay the exit of the process.
     notes = read() if task.nice else await asyncio.to_thread(read)
-    if len(origins) > len(named) and (notes.held or notes.told):
-        notes.unread.append(f"witnesses: only the newest {len(named)} of {len(origins)} logs are compared")
+    if len(origins) > len(compared) and (notes.held or notes.told):
+        notes.unread.append(f"witnesses: only the newest {len(compared)} of {len(origins)} logs are compared")
     return size, notes
 
 
-def _logs(tx: Tx) -> tuple[int, list[str]]:
-    """How many entries the transactions logs say that they have, and their names, the newest first."""
+def _read_size_and_origins(tx: Tx) -> tuple[int, list[str]]:
+    """Return the total size that the transactions logs claim, and their origins, newest first."""
     size = integer(tx, "SELECT CAST(total(size) AS INTEGER) FROM ledger_log")
     # Other nodes compare their logs with their own witnesses. An origin ends with 16 digits of incarnation.
     rows = tx.execute(
@@ -120,46 +120,47 @@ def _logs(tx: Tx) -> tuple[int, list[str]]:
         " (SELECT substr(origin, 1, length(origin) - 16) || '*' FROM ledger_log WHERE active = 1) ORDER BY id DESC"
     )
     names = [row[0] for row in rows]
-    return size, [name for name in map(_name, names) if name]
+    return size, [name for name in map(_decode_origin, names) if name]
 
 
-def _name(origin: object) -> str | None:
-    """The name of a log; None for what is no text, of which no witness knows."""
+def _decode_origin(origin: object) -> str | None:
+    """Decode an origin, or return None if it is not valid text. No witness can know such a log."""
     try:
         return bytes(origin).decode() if isinstance(origin, bytes) else None
     except UnicodeDecodeError:
         return None
 
 
-def _storable(lines: Iterable[str]) -> list[str]:
+def _sanitize_lines(lines: Iterable[str]) -> list[str]:
     return [runner.storable(line) for line in lines]
 
 
 async def verify_votes(
-    ctx: Context, task: VoteTask, given: list[Path] | None = None, *, set_aside: bool = False
+    ctx: Context, task: VoteTask, paths: list[Path] | None = None, *, set_aside: bool = False
 ) -> VotesReport:
-    """Verify the votes log, also against the receipts `given` (else those of the agents here) and witnesses.
+    """Verify the votes log, and compare it with witnesses and with the receipts in `paths` (default: local ones).
 
-    With `set_aside` own receipts that do not fit are put aside, if all else is valid: the file is taken as it is.
+    With `set_aside`, local receipts that do not match are moved away if everything else is valid. This accepts the
+    database as it is.
     """
     started_at = ctx.now()
     size = await ctx.database.read(lambda tx: integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger"))
     examined = await _run_task(ctx, task, size, votes_log.verify, VotesExamined)
-    report, remember = VotesReport(**structs.asdict(examined.report), outside=[], unchecked=[]), examined.remember
+    report, to_save = VotesReport(**structs.asdict(examined.report), outside=[], unchecked=[]), examined.remember
     if report.origin is not None:
-        known = remember.receipts if remember is not None and (task.incremental or report.reused) else []
+        saved_marks = to_save.receipts if to_save is not None and (task.incremental or report.reused) else []
         timer = PassTimer()
-        report, held = await _held_against(ctx, task, report, given, known, set_aside=set_aside)
+        report, outcome = await _compare_with_evidence(ctx, task, report, paths, saved_marks, set_aside=set_aside)
         timer.finish("outside")
         report = structs.replace(report, pass_ms=report.pass_ms | timer.ms)
-        if remember is not None and held.marks is not None:
-            remember = structs.replace(remember, receipts=held.marks)
-    unsaved = None
-    if report.ok and remember is not None:
-        unsaved = await receipts.in_thread(task, partial(votes_log.remember, task, remember))
+        if to_save is not None and outcome.marks is not None:
+            to_save = structs.replace(to_save, receipts=outcome.marks)
+    save_error = None
+    if report.ok and to_save is not None:
+        save_error = await receipts.in_thread(task, partial(votes_log.remember, task, to_save))
     run = _build_run(ctx, logs.LOG, task, report, started_at, size=report.size, votes=report.votes)
-    unwritten = await _finish(ctx, run, report.origin, report.unchecked)
-    return structs.replace(report, not_remembered=_all(report.not_remembered, unsaved, unwritten))
+    record_error = await _record_and_alert(ctx, run, report.origin, report.unchecked)
+    return structs.replace(report, not_remembered=_join_messages(report.not_remembered, save_error, record_error))
 
 
 def _build_run(
@@ -185,12 +186,14 @@ def _build_run(
     )
 
 
-def _all(*told: str | None) -> str | None:
-    return "; ".join(each for each in told if each) or None
+def _join_messages(*messages: str | None) -> str | None:
+    return "; ".join(each for each in messages if each) or None
 
 
-async def _finish(ctx: Context, run: VerificationRun, origin: str | None, unchecked: Iterable[str] = ()) -> str | None:
-    """Count a run, tell what it found and could not read, and write it down. Returns why that could not be."""
+async def _record_and_alert(
+    ctx: Context, run: VerificationRun, origin: str | None, unchecked: Iterable[str] = ()
+) -> str | None:
+    """Update the metrics, raise alerts and record the run. Return the reason if it could not be recorded."""
     unread = [Finding(code=run_history.UNCHECKED, origin=origin, entry=None, what=what) for what in unchecked]
     valid = run.ok and origin is not None and not unread
     result = "valid" if valid else "unchecked" if run.ok or not run.passes else "tampered"
@@ -200,81 +203,86 @@ async def _finish(ctx: Context, run: VerificationRun, origin: str | None, unchec
     ctx.alerts.report_findings("verification", run.log, origin, (finding.code for finding in run.findings))
     if origin is None and run.ok:
         return None
-    unmarked = None
+    alarm_error = None
     if not run.ok and run_history.is_whole(run.log, run.passes):
-        unmarked = await asyncio.to_thread(run_history.remember_alarm, ctx.settings.home, ctx.database.path, run)
+        alarm_error = await asyncio.to_thread(run_history.remember_alarm, ctx.settings.home, ctx.database.path, run)
     try:
         await ctx.database.write(lambda tx: run_history.record_run(tx, run))
     except CortexError as error:
-        # What was found is told all the same: a file that may only be read, or that is not as it was, is verified too.
-        return _all(unmarked, f"the run is not written down: {error.message}")
-    return unmarked
+        # Report the findings anyway. A read-only or altered database must be verifiable too.
+        return _join_messages(alarm_error, f"cannot record the run: {error.message}")
+    return alarm_error
 
 
 async def record_unfinished(ctx: Context, log: str, why: str, *, incremental: bool) -> None:
-    """Write down and tell that a verification ended without a result: what is in a file may have brought that about."""
+    """Record and report a verification that ended without a result, since tampering may have caused that."""
     at, what = ctx.now(), runner.storable(why)
-    said = Finding(code="UNFINISHED", origin=None, entry=None, what=what)
+    finding = Finding(code="UNFINISHED", origin=None, entry=None, what=what)
     run = VerificationRun(
         log=log, started_at=at, finished_at=at, incremental=incremental, size=0, votes=0, ok=False, passes=[],
-        findings=[said],
+        findings=[finding],
     )  # fmt: skip
-    await _finish(ctx, run, None)
+    await _record_and_alert(ctx, run, None)
 
 
-async def _held_against(
+async def _compare_with_evidence(
     ctx: Context,
     task: VoteTask,
     report: VotesReport,
-    given: list[Path] | None,
-    known: list[ReceiptsMark],
+    paths: list[Path] | None,
+    saved_marks: list[ReceiptsMark],
     *,
     set_aside: bool,
 ) -> tuple[VotesReport, ReceiptsHeld]:
-    """The report with what others keep of the log, and what came of the receipts that go on from the `known` marks.
+    """Add the comparison with witnesses and receipts to the report, and return it with the receipts' outcome.
 
-    All of that is read before the log is.
+    The evidence is read before the log is.
     """
     origin = report.origin
-    assert origin is not None, "what has no origin is held against nothing"
+    assert origin is not None, "only a log with an origin can be compared"
     command = "cortex vote-ledger checkpoint"
     notes = await receipts.in_thread(task, lambda: witness_notes.read(ctx.settings, [origin], command))
-    seen, told, unread = Findings(), notes.told, notes.unread
-    await ctx.database.read(lambda tx: _compare(tx, seen, notes.held))
-    held = await receipts.compare(ctx, task, report, given, known, wanted=set_aside)
-    told += held.summary
-    unread += held.unread
-    found, more = [*report.findings, *seen.list], report.more_findings + seen.more
-    if set_aside and not found:
-        told += await receipts.in_thread(task, lambda: _put_aside(held.checked.unfit))
+    witness_findings, lines, unread = Findings(), notes.told, notes.unread
+    await ctx.database.read(lambda tx: _compare_witness_notes(tx, witness_findings, notes.held))
+    outcome = await receipts.compare(ctx, task, report, paths, saved_marks, wanted=set_aside)
+    lines += outcome.summary
+    unread += outcome.unread
+    findings, more = [*report.findings, *witness_findings.list], report.more_findings + witness_findings.more
+    if set_aside and not findings:
+        lines += await receipts.in_thread(task, lambda: _set_receipts_aside(outcome.checked.unfit))
     else:
-        unfit = set_aside and bool(held.checked.unfit)
-        found, more = [*found, *held.findings.list], more + held.findings.more
-        told += ["receipts: none was put aside, since the rest is not valid"] if unfit else []
-    unread = _storable(unread)
+        has_mismatches = set_aside and bool(outcome.checked.unfit)
+        findings, more = [*findings, *outcome.findings.list], more + outcome.findings.more
+        lines += ["receipts: none were set aside, because the log has other findings"] if has_mismatches else []
+    unread = _sanitize_lines(unread)
     report = structs.replace(
-        report, ok=not found, findings=found, more_findings=more, outside=[*_storable(told), *unread], unchecked=unread
+        report,
+        ok=not findings,
+        findings=findings,
+        more_findings=more,
+        outside=[*_sanitize_lines(lines), *unread],
+        unchecked=unread,
     )
-    return report, held
+    return report, outcome
 
 
-def _compare(tx: Tx, seen: Findings, notes: list[WitnessNote]) -> None:
+def _compare_witness_notes(tx: Tx, findings: Findings, notes: list[WitnessNote]) -> None:
     log = logs.state(tx)
-    if log is not None:  # else it went just now, which the next run says
-        with unforeseen(seen, "what witnesses hold", origin=log.origin):
-            OutsideEvidence(seen, set(), ReceiptsChecked()).notes(tx, log, notes)
+    if log is not None:  # otherwise the log has just vanished, which the next run reports
+        with unforeseen(findings, "the witnesses' checkpoints", origin=log.origin):
+            OutsideEvidence(findings, set(), ReceiptsChecked()).notes(tx, log, notes)
 
 
-def _put_aside(unfit: dict[Path, dict[str, AgentReceipt]]) -> list[str]:
-    """Take receipts out of their files, so that what they say is no longer expected. They can still be handed in."""
-    told = []
+def _set_receipts_aside(unfit: dict[Path, dict[str, AgentReceipt]]) -> list[str]:
+    """Move receipts to separate files, so that verification no longer expects them. They can still be resubmitted."""
+    lines = []
     stamp = "".join(char for char in times.now() if char.isdigit())
-    for path, doubtful in sorted(unfit.items()):
+    for path, suspects in sorted(unfit.items()):
         aside = path.with_name(f"{path.name}.before-{stamp}")
-        count = put_aside(path, aside, doubtful)
+        count = put_aside(path, aside, suspects)
         if count:
-            told.append(
-                f"receipts: {counted(count, 'vote')} of {path.name} put aside as {aside}, which this log does not hold:"
-                f" `cortex vote-ledger resubmit --receipts {shlex.quote(str(aside))}` still hands them in again"
+            lines.append(
+                f"receipts: moved {counted(count, 'vote')} that this log lacks from {path.name} to {aside}; submit "
+                f"them again with `cortex vote-ledger resubmit --receipts {shlex.quote(str(aside))}`"
             )
-    return told
+    return lines

@@ -1,6 +1,7 @@
-"""Verifications that ended: as they are written down in the file, and what is remembered outside of those that alarmed.
+"""The history of verification runs in the database, and the times of alarms, which are saved outside it.
 
-Whoever may write the file may write anything there. What is read is therefore taken as bytes, and never believed alone.
+Anyone who can write to the database can forge this history. It is therefore read as raw bytes, and never trusted by
+itself.
 """
 
 from collections.abc import Iterator
@@ -19,17 +20,17 @@ from cortex.ledger import verified_state
 from cortex.ledger.findings import Finding
 from cortex.ops.verification import facts_log, votes_log
 
-# No finding in a log: something that others keep of it could not be read, and so was not compared.
+# This code is not a fault in the log. It means that a witness or receipt could not be read and compared.
 UNCHECKED = "UNCHECKED"
 
 INTEGRITY_CHECKS_MAX = 10_000
 
-# The logs and their passes, where none is left out.
+# The passes of a complete verification of each log.
 PASSES = {"transactions": facts_log.PASSES, "votes": votes_log.PASSES}
 
 
 class VerificationRun(Struct, frozen=True, kw_only=True):
-    """A verification that ran, for the record of them: `log` is transactions or votes, the times are the node's."""
+    """A finished verification, as it is recorded. `log` is transactions or votes, and times are the node's."""
 
     log: str
     started_at: str
@@ -43,8 +44,8 @@ class VerificationRun(Struct, frozen=True, kw_only=True):
 
 
 def record_run(tx: Tx, run: VerificationRun) -> None:
-    """Write a run down. The newest INTEGRITY_CHECKS_MAX are kept."""
-    # Nobody counts that far. A row put there by hand would be the newest for ever, and no run fit beside it.
+    """Record a run, keeping only the newest INTEGRITY_CHECKS_MAX."""
+    # No real id is this large. A forged row would stay the newest forever, and could leave no id for new runs.
     tx.execute("DELETE FROM vote_integrity_checks WHERE id > ?", (limits.SEQ_MAX,))
     tx.execute(
         "INSERT INTO vote_integrity_checks (log, started_at, finished_at, ok, incremental, size, votes, passes,"
@@ -61,7 +62,7 @@ def record_run(tx: Tx, run: VerificationRun) -> None:
 
 
 class EndedRun(Struct, frozen=True, kw_only=True):
-    """A run that is written down, as far as it decides when the next one is due. The time may be any text."""
+    """The fields of a recorded run that decide when the next is due. `at` is not validated."""
 
     at: str
     ok: bool
@@ -69,51 +70,59 @@ class EndedRun(Struct, frozen=True, kw_only=True):
 
 
 class LastRun(Struct, frozen=True, kw_only=True):
-    """The last verification of a log that was written down, and the codes of what it found."""
+    """The last recorded verification of a log, with the codes of its findings."""
 
     log: str
     at: str
     ok: bool
     incremental: bool
     codes: list[str]
-    unchecked: Annotated[list[str], Meta(description="What others keep of the log that could not be read.")] = []
-    damaged: Annotated[str | None, Meta(description="Why this was not written down so by a verification.")] = None
+    unchecked: Annotated[list[str], Meta(description="The witnesses and receipts that could not be read.")] = []
+    damaged: Annotated[str | None, Meta(description="Why this record cannot have been written by a verification.")] = (
+        None
+    )
 
 
 class AlarmsGiven(Struct, frozen=True, kw_only=True):
-    """When a run with findings ended, by this machine's clock; the last one, and the last whole one."""
+    """The local times at which the last run with findings, and the last full run with findings, ended."""
 
     some_at: str = ""
     whole_at: str = ""
 
 
 def finished_runs(tx: Tx, log: str, *, full: bool) -> Iterator[EndedRun]:
-    """The runs of a log that left no pass out, the newest first; with `full` only those from the beginning."""
+    """Yield a log's runs that skipped no pass, newest first. With `full`, omit incremental runs."""
     rows: Any = tx.execute(
         "SELECT CAST(finished_at AS BLOB), ok, CAST(passes AS BLOB), CAST(findings AS BLOB) FROM vote_integrity_checks"
         " WHERE log = ? AND incremental <= ? ORDER BY id DESC",
         (log, 0 if full else 1),
     )
     for at, ok, passes, findings in rows:
-        found = _decoded(findings, list[Finding])
-        if is_whole(log, _decoded(passes, list[str]) or []) and _is_told(ok, found):
-            yield EndedRun(at=_text(at), ok=bool(ok), unchecked=UNCHECKED in {each.code for each in found})
+        decoded = _decode_json(findings, list[Finding])
+        if is_whole(log, _decode_json(passes, list[str]) or []) and _is_consistent(ok, decoded):
+            yield EndedRun(at=_decode_text(at), ok=bool(ok), unchecked=UNCHECKED in {each.code for each in decoded})
 
 
 def is_whole(log: str, passes: list[str]) -> bool:
-    """Whether a run made every pass; where the schema kept it from the others, there was no more to be made."""
+    """Check whether a run made every pass. A run that a schema finding stopped counts as complete."""
     return set(passes) == {"schema"} or set(passes) >= PASSES[log]
 
 
 def last_runs(tx: Tx) -> list[LastRun]:
-    """The last run of each log, of any process; and one of no log, where somebody wrote that down."""
+    """Return the last run of each log by any process, plus the last forged run of an unknown log, if any."""
     try:
-        found = [_last(log, row) for log in PASSES for row in tx.execute(f"{_RUNS} WHERE log = ? {_NEWEST}", (log,))]
-        stray = [_last(None, row) for row in tx.execute(f"{_RUNS} WHERE log NOT IN (?, ?) {_NEWEST}", (*PASSES,))]
+        runs = [
+            _decode_last_run(log, row)
+            for log in PASSES
+            for row in tx.execute(f"{_RUNS} WHERE log = ? {_NEWEST}", (log,))
+        ]
+        stray = [
+            _decode_last_run(None, row) for row in tx.execute(f"{_RUNS} WHERE log NOT IN (?, ?) {_NEWEST}", (*PASSES,))
+        ]
     except apsw.SQLError as error:
-        # Its table is not the one that Cortex made, which a verification finds.
-        return [_damaged(log, f"its table cannot be read: {error}") for log in PASSES]
-    return found + stray
+        # The table was altered, which a verification reports.
+        return [_make_damaged_run(log, f"its table cannot be read: {error}") for log in PASSES]
+    return runs + stray
 
 
 _RUNS = (
@@ -123,46 +132,46 @@ _RUNS = (
 _NEWEST = "ORDER BY id DESC LIMIT 1"
 
 
-def _last(log: str | None, row: Any) -> LastRun:
-    named, at, ok, part, findings = row
-    found = _decoded(findings, list[Finding])
+def _decode_last_run(log: str | None, row: Any) -> LastRun:
+    log_name, at, ok, incremental, findings = row
+    decoded = _decode_json(findings, list[Finding])
     return LastRun(
-        log=_text(named),
-        at=_text(at),
+        log=_decode_text(log_name),
+        at=_decode_text(at),
         ok=bool(ok),
-        incremental=bool(part),
-        codes=list(dict.fromkeys(each.code for each in found or [] if each.code != UNCHECKED)),
-        unchecked=[each.what for each in found or [] if each.code == UNCHECKED],
-        damaged=_damage(log, _text(at), ok, found),
+        incremental=bool(incremental),
+        codes=list(dict.fromkeys(each.code for each in decoded or [] if each.code != UNCHECKED)),
+        unchecked=[each.what for each in decoded or [] if each.code == UNCHECKED],
+        damaged=_describe_damage(log, _decode_text(at), ok, decoded),
     )
 
 
-def _damage(log: str | None, at: str, ok: Any, found: list[Finding] | None) -> str | None:
-    """Why no verification wrote this; None where one could have."""
+def _describe_damage(log: str | None, at: str, ok: Any, findings: list[Finding] | None) -> str | None:
+    """Return the reason why a verification cannot have written this row, or None if it is plausible."""
     if log is None:
-        return "it is of no log"
-    if found is None:
-        return "its findings are none"
+        return "it names an unknown log"
+    if findings is None:
+        return "its findings are malformed"
     if not times.is_stored(at):
-        return "its time is none"
-    return None if _is_told(ok, found) else "its ok is not what its findings say"
+        return "its time is invalid"
+    return None if _is_consistent(ok, findings) else "its ok flag contradicts its findings"
 
 
-def _is_told(ok: Any, found: list[Finding] | None) -> bool:
-    """Whether the findings are some, and say the same as the verdict beside them."""
-    return found is not None and ok == (0 if any(each.code != UNCHECKED for each in found) else 1)
+def _is_consistent(ok: Any, findings: list[Finding] | None) -> bool:
+    """Check whether the findings are well-formed and agree with the `ok` flag."""
+    return findings is not None and ok == (0 if any(each.code != UNCHECKED for each in findings) else 1)
 
 
-def _damaged(log: str, why: str) -> LastRun:
+def _make_damaged_run(log: str, why: str) -> LastRun:
     return LastRun(log=log, at="", ok=False, incremental=False, codes=[], damaged=why)
 
 
-def _text(cell: Any) -> str:
+def _decode_text(cell: Any) -> str:
     return bytes(cell).decode(errors="replace") if isinstance(cell, bytes) else ""
 
 
-def _decoded(cell: Any, kind: Any) -> Any:
-    """What a cell says in JSON; None where it does not."""
+def _decode_json(cell: Any, kind: Any) -> Any:
+    """Decode a column as JSON, or return None if it is malformed."""
     try:
         return msgspec.json.decode(cell, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError):
@@ -170,31 +179,31 @@ def _decoded(cell: Any, kind: Any) -> Any:
 
 
 def remember_alarm(home: Path, database: Path, run: VerificationRun) -> str | None:
-    """Remember outside the file that a run with findings ended now. Returns why that could not be, None where it was.
+    """Save the time of a run with findings outside the database. Return the reason on failure, or None.
 
-    Else the same alarm would be given at each look, since what the file says of its runs is not believed alone.
+    The scheduler does not trust the runs in the database, so without this it would repeat the alarm at every check.
     """
-    place, now = _place(home, database, run.log), times.now()
+    path, now = _get_alarm_path(home, database, run.log), times.now()
     whole_at = alarms_given(home, database, run.log).whole_at if run.incremental else now
     try:
-        private_files.make_folder(place.parent)
-        files.replace_whole(place, msgspec.json.encode(AlarmsGiven(some_at=now, whole_at=whole_at)))
+        private_files.make_folder(path.parent)
+        files.replace_whole(path, msgspec.json.encode(AlarmsGiven(some_at=now, whole_at=whole_at)))
     except OSError as error:
-        return f"that this was found cannot be remembered in {place.parent} ({error.strerror})"
+        return f"cannot save the alarm in {path.parent}: {error.strerror}"
     except CortexError as error:
-        return f"that this was found cannot be remembered: {error.message}"
+        return f"cannot save the alarm: {error.message}"
     return None
 
 
 def alarms_given(home: Path, database: Path, log: str) -> AlarmsGiven:
-    """When runs of a log with findings ended; never, where nothing that can be read says so."""
+    """Return the times of a log's last alarms. They are empty if the file is missing or unreadable."""
     try:
         return msgspec.json.decode(
-            files.read_start(_place(home, database, log), limits.REMEMBERED_FILE_BYTES_MAX), type=AlarmsGiven
+            files.read_start(_get_alarm_path(home, database, log), limits.REMEMBERED_FILE_BYTES_MAX), type=AlarmsGiven
         )
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OSError):
         return AlarmsGiven()
 
 
-def _place(home: Path, database: Path, log: str) -> Path:
+def _get_alarm_path(home: Path, database: Path, log: str) -> Path:
     return verified_state.state_path(home, database).with_suffix(f".alarm-{log}")

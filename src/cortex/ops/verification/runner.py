@@ -1,4 +1,4 @@
-"""What verifying either log needs: the task, the schema passes, the remembered state and the worker process."""
+"""The parts of verification that both logs share: the task, schema passes, verified state and worker process."""
 
 import asyncio
 import json
@@ -24,7 +24,7 @@ from cortex.ledger.findings import Findings, unforeseen
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedState
 
-# When to try again after somebody ended the process that verified.
+# The retry delay after the worker process was stopped by a signal.
 WORKER_RETRY_MS = 1_000
 
 _LINE_BYTES_MAX = 64 << 20
@@ -32,12 +32,12 @@ _LINE_BYTES_MAX = 64 << 20
 T = TypeVar("T", bound="LedgerTask")
 R = TypeVar("R", bound=Struct)
 
-# What is remembered of a file that was never verified.
+# The verified state of a database that was never verified.
 NOTHING = VerifiedState(path="", logs=[])
 
 
 class LedgerTask(Struct, frozen=True, kw_only=True):
-    """What to verify, as a worker process is told."""
+    """The parameters of a verification, in a form that can be sent to a worker process."""
 
     database: str
     home: str
@@ -46,42 +46,42 @@ class LedgerTask(Struct, frozen=True, kw_only=True):
     incremental: bool
     text: bool = True
     accept: bool = False
-    # How far a worker stands back behind others that want the processor.
+    # The niceness of the worker process.
     nice: int = 0
 
 
 def load_remembered(task: LedgerTask) -> VerifiedState:
-    """Return the state of earlier verifications, or none if the task accepts the file as it is."""
+    """Return the state of earlier verifications, or an empty state if the task accepts the database as it is."""
     return NOTHING if task.accept else verified_state.load(Path(task.home), Path(task.database))
 
 
 def update_remembered(task: LedgerTask, change: Callable[[VerifiedState], VerifiedState]) -> str | None:
-    """Change the remembered state. Returns why it could not be saved, or None."""
+    """Change the verified state. Return the reason if it could not be saved, or None."""
     return verified_state.update(Path(task.home), Path(task.database), change, mend=task.accept)
 
 
 def check_schema(tx: Tx, findings: Findings) -> bool:
-    """Compare the schema with what the migrations make. False where nothing can be said of what the tables hold."""
+    """Compare the schema with the migrations. Return False if the tables cannot be trusted for other passes."""
     with unforeseen(findings, "the schema", "SCHEMA"):
         differences = schema_check.differences(tx, migrate.load_migrations())
         if migrate.version(tx) != len(migrate.load_migrations()):
-            differences.append(f"the file says that it is of schema {migrate.version(tx)}")
+            differences.append(f"the database reports the unexpected schema version {migrate.version(tx)}")
         for difference in differences:
             findings.add("SCHEMA", difference)
-        # Of tables that are not those of Cortex the other passes could say anything.
+        # The other passes give meaningless results on altered tables or views.
         return not any(difference.startswith(("table ", "view ")) for difference in differences)
     return False
 
 
 def check_structure(tx: Tx, tables: Iterable[str], findings: Findings) -> None:
-    """Compare tables with their indexes: what the other passes look up is only there if an index says so."""
-    with unforeseen(findings, "the pages", "SCHEMA"):
-        for unsound in index_check.find_damage(tx, tables):
-            findings.add("SCHEMA", unsound)
+    """Compare tables with their indexes, since the other passes find rows only through those indexes."""
+    with unforeseen(findings, "the database pages", "SCHEMA"):
+        for damage in index_check.find_damage(tx, tables):
+            findings.add("SCHEMA", damage)
 
 
 def own_vkey(key: NodeKey, origin: str) -> str | None:
-    """The node's own key for a log; None where there is no key yet, or no log is called so, which other passes say."""
+    """Return the node's key for a log, or None if it has no key or the origin is invalid (reported elsewhere)."""
     try:
         return key.vkey(origin) if key.exists() else None
     except Invalid:
@@ -89,7 +89,7 @@ def own_vkey(key: NodeKey, origin: str) -> str | None:
 
 
 async def in_worker(module: str, task: LedgerTask, result: type[R], progress: Progress) -> R:
-    """What `run_worker` gives in a process of its own that runs `module`."""
+    """Run `module` in a separate process, and return the result of its `run_worker`."""
     process = await asyncio.create_subprocess_exec(
         *build_python_command("-m", module), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
         limit=_LINE_BYTES_MAX,
@@ -100,28 +100,28 @@ async def in_worker(module: str, task: LedgerTask, result: type[R], progress: Pr
         process.stdin.write(msgspec.json.encode(task) + b"\n")
         process.stdin.close()
         async for line in process.stdout:
-            said = json.loads(line)
-            if "progress" in said:
-                progress(*said["progress"])
-            elif "result" in said:
-                return msgspec.convert(said["result"], result)
+            message = json.loads(line)
+            if "progress" in message:
+                progress(*message["progress"])
+            elif "result" in message:
+                return msgspec.convert(message["result"], result)
             else:
-                raise error_of(said["error"])
-        if -await process.wait() in _ENDED_BY_OTHERS:
-            raise Unavailable("the verifying process was ended by somebody", "try again", WORKER_RETRY_MS)
-        raise Internal("the verifying process ended without a result", "look at its messages, then try again")
+                raise error_of(message["error"])
+        if -await process.wait() in _EXTERNAL_SIGNALS:
+            raise Unavailable("the verification process was stopped by a signal", "try again", WORKER_RETRY_MS)
+        raise Internal("the verification process exited without a result", "check its error output, then try again")
     finally:
         if process.returncode is None:
             process.kill()
         await process.wait()
 
 
-# Nothing in a file makes a process end by these.
-_ENDED_BY_OTHERS = (signal.SIGINT, signal.SIGTERM, getattr(signal, "SIGHUP", signal.SIGTERM))
+# These signals come from outside. The contents of a database cannot cause them.
+_EXTERNAL_SIGNALS = (signal.SIGINT, signal.SIGTERM, getattr(signal, "SIGHUP", signal.SIGTERM))
 
 
-class _ToldError(Struct, frozen=True):
-    """An error as a worker tells of it."""
+class _WorkerError(Struct, frozen=True):
+    """An error in the form in which a worker sends it."""
 
     kind: str
     message: str
@@ -129,27 +129,25 @@ class _ToldError(Struct, frozen=True):
     retry_after_ms: int | None = None
 
 
-def error_line(error: CortexError) -> _ToldError:
-    """What a worker says of an error."""
-    return _ToldError(error.kind, storable(error.message), storable(error.hint), error.retry_after_ms)
+def error_line(error: CortexError) -> _WorkerError:
+    return _WorkerError(error.kind, storable(error.message), storable(error.hint), error.retry_after_ms)
 
 
-def error_of(told: object) -> CortexError:
-    """The error that a worker told of."""
-    said = msgspec.convert(told, _ToldError, from_attributes=True)
-    return BY_KIND[said.kind](said.message, said.hint, said.retry_after_ms)
+def error_of(payload: object) -> CortexError:
+    error = msgspec.convert(payload, _WorkerError, from_attributes=True)
+    return BY_KIND[error.kind](error.message, error.hint, error.retry_after_ms)
 
 
 def storable(text: str) -> str:
-    """A text that JSON can hold: a path may have bytes that are no text."""
+    """Make text safe for JSON. A path may contain bytes that are not valid UTF-8."""
     return text.encode("utf-8", "backslashreplace").decode()
 
 
 def run_worker(task_type: type[T], run: Callable[[Tx, T, Progress], Struct]) -> None:
-    """The worker: a task on stdin, lines of progress and one result on stdout."""
+    """Run as the worker: read a task from stdin, and write progress lines and one result to stdout."""
 
-    def say(what: dict[str, object]) -> None:
-        sys.stdout.buffer.write(msgspec.json.encode(what) + b"\n")
+    def send(message: dict[str, object]) -> None:
+        sys.stdout.buffer.write(msgspec.json.encode(message) + b"\n")
         sys.stdout.buffer.flush()
 
     task = msgspec.json.decode(sys.stdin.buffer.readline(), type=task_type)
@@ -158,8 +156,8 @@ def run_worker(task_type: type[T], run: Callable[[Tx, T, Progress], Struct]) -> 
     try:
         connection = connect(Path(task.database), busy_timeout_ms=task.busy_timeout_ms)
         connection.execute("BEGIN")
-        say({"result": run(connection, task, lambda *at: say({"progress": at}))})
+        send({"result": run(connection, task, lambda *at: send({"progress": at}))})
     except (CortexError, apsw.Error, UnicodeError) as error:
         known = caller_error(error, task.database)
         assert isinstance(known, CortexError)
-        say({"error": error_line(known)})
+        send({"error": error_line(known)})

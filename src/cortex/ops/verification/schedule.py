@@ -1,6 +1,6 @@
-"""Looking after the ledgers by itself, in a process that stays: verifies what is due, has witnesses take checkpoints.
+"""Background verification in a long-running process, which also sends checkpoints to witnesses.
 
-Several processes may have one file open. Whoever comes first verifies, and the others see in the file that it was done.
+Several processes may have the same database open. The first one verifies, and the others see its recorded run.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from cortex.ops.verification.votes_log import VoteTask
 from cortex.ops.verification.witnesses import LogName, StoredCheckpoint
 from cortex.votes import log as logs
 
-# How often a process looks whether it is time, and how long it waits for its watch at its end.
+# The interval between checks for due work, and the time to wait for the scheduler thread at shutdown.
 WATCH_LOOK_SECONDS = 60
 WATCH_STOP_SECONDS = 1
 WATCH_PAUSE_SECONDS_MAX = 3_600
@@ -41,21 +41,19 @@ logger = logging.getLogger("cortex.ledger")
 
 _LOGS: tuple[LogName, ...] = ("transactions", "votes")
 
-# What may come of looking at a file that anybody may have edited, and of a process or a folder that cannot be had.
-_TROUBLE = (*UNFORESEEN, OSError)
+# The errors that a tampered database, or an unavailable process or folder, can cause.
+_EXPECTED_ERRORS = (*UNFORESEEN, OSError)
 
 
 @dataclass(frozen=True, slots=True)
 class DueVerification:
-    """A verification whose time has come."""
-
     log: LogName
     incremental: bool
 
 
 @dataclass(slots=True)
-class _Pauses:
-    """Until when something that failed is left alone, each time twice as long."""
+class _Backoff:
+    """Exponential backoff for each log or witness that failed."""
 
     most_seconds: float
     _until: dict[object, tuple[float, float]] = field(default_factory=dict)
@@ -72,30 +70,30 @@ class _Pauses:
 
 
 class VerificationScheduler:
-    """Made by `open_app` for a process that stays, ended by `close`. Its thread never keeps a process from ending."""
+    """The scheduler that `open_app` starts in a long-running process. Its thread never blocks the process's exit."""
 
     def __init__(self, context: Context, look_seconds: float = WATCH_LOOK_SECONDS) -> None:
         self._context = context
         self._look_seconds = look_seconds
         self._ending = threading.Event()
-        self._pauses = _Pauses(WATCH_PAUSE_SECONDS_MAX)
+        self._backoff = _Backoff(WATCH_PAUSE_SECONDS_MAX)
         self._runner_loop: asyncio.AbstractEventLoop | None = None
         self._running: asyncio.Task[None] | None = None
         self._thread: threading.Thread | None = None
 
     def start(self) -> None:
-        """Look from time to time, if the settings ask for anything; the first time after a while."""
+        """Start the periodic checks if the settings enable any. The first check runs after one interval."""
         settings = self._context.settings
         if settings.verify_every_seconds or settings.verify_full_seconds or settings.witnesses:
-            self._thread = threading.Thread(target=self._work, name="cortex-watch", daemon=True)
+            self._thread = threading.Thread(target=self._run_loop, name="cortex-watch", daemon=True)
             self._thread.start()
 
     def close(self) -> None:
-        """End what is under way; wait for that, but no longer than WATCH_STOP_SECONDS."""
+        """Cancel the current work, and wait for it for at most WATCH_STOP_SECONDS."""
         self._ending.set()
         loop = self._runner_loop
         if loop is not None:
-            with suppress(RuntimeError):  # it has ended by itself
+            with suppress(RuntimeError):  # the loop is already closed
                 loop.call_soon_threadsafe(self._cancel)
         if self._thread is not None:
             self._thread.join(WATCH_STOP_SECONDS)
@@ -104,83 +102,81 @@ class VerificationScheduler:
         if self._running is not None:
             self._running.cancel()
 
-    def _work(self) -> None:
+    def _run_loop(self) -> None:
         with asyncio.Runner() as runner:
             self._runner_loop = runner.get_loop()
             while not self._ending.wait(self._look_seconds):
                 try:
                     self.run_due(runner)
-                except Exception as error:  # noqa: BLE001 - told in the program's log; the next look tries again
-                    self._complain(error)
+                except Exception as error:  # noqa: BLE001  # logged; the next check tries again
+                    self._log_error(error)
 
     def run_due(self, runner: asyncio.Runner) -> None:
-        """Do what is due now."""
+        """Run the verifications and witness submissions that are due."""
         if not self._context.database.writable:
             return
         try:
             with suppress(asyncio.CancelledError):
                 runner.run(self._verify_due())
         finally:
-            # Whatever became of that: somebody else is to see what the logs are now.
+            # Submit to the witnesses even if verification failed, so that they see the current logs.
             for target in witnesses.configured_witnesses(self._context.settings):
-                if not self._ending.is_set() and self._pauses.over(target):
-                    self._witness(runner, target)
+                if not self._ending.is_set() and self._backoff.over(target):
+                    self._update_witness(runner, target)
 
     async def _verify_due(self) -> None:
         self._running = asyncio.current_task()
         try:
-            for found in await self._due():
-                if self._pauses.over(found.log):
-                    await self._verify(found)
+            for due in await self._list_due():
+                if self._backoff.over(due.log):
+                    await self._verify(due)
         finally:
             self._running = None
 
-    async def _due(self) -> list[DueVerification]:
+    async def _list_due(self) -> list[DueVerification]:
         ctx = self._context
         try:
-            kept: verified_state.VerifiedState | None = verified_state.load(ctx.settings.home, ctx.database.path)
+            verified: verified_state.VerifiedState | None = verified_state.load(ctx.settings.home, ctx.database.path)
         except CortexError:
-            kept = None  # the verification says what is wrong with it
+            verified = None  # the verification will report the damaged file
         try:
-            return await ctx.database.read(lambda tx: find_due(tx, ctx, kept))
-        except _TROUBLE as error:
-            if _is_passing(error):
+            return await ctx.database.read(lambda tx: find_due(tx, ctx, verified))
+        except _EXPECTED_ERRORS as error:
+            if _is_transient(error):
                 raise
-            return [found for log in _LOGS for found in _at_once(ctx, log)]
+            return [due for log in _LOGS for due in _schedule_immediately(ctx, log)]
 
-    async def _verify(self, found: DueVerification) -> None:
-        place = verified_state.state_path(self._context.settings.home, self._context.database.path).with_suffix(
+    async def _verify(self, due: DueVerification) -> None:
+        lock_path = verified_state.state_path(self._context.settings.home, self._context.database.path).with_suffix(
             ".watch"
         )
         try:
-            left = None
-            with claim(place) as mine:
-                # Another process may have been at it until just now.
-                if mine and found in await self._due():
-                    left = await self._run(found)
-            # What left no mark outside, or something unread, stays due.
-            (self._pauses.done if left is None else self._pauses.failed)(found.log)
-        except _TROUBLE as error:
-            self._pauses.failed(found.log)
-            self._complain(error)
-            if not _is_passing(error) and not self._ending.is_set():
-                await run.record_unfinished(self._context, found.log, _said(error), incremental=found.incremental)
+            retry_reason = None
+            with claim(lock_path) as is_claimed:
+                # Another process may have just finished this verification.
+                if is_claimed and due in await self._list_due():
+                    retry_reason = await self._run(due)
+            # A run whose result was not saved, or that could not read some evidence, remains due.
+            (self._backoff.done if retry_reason is None else self._backoff.failed)(due.log)
+        except _EXPECTED_ERRORS as error:
+            self._backoff.failed(due.log)
+            self._log_error(error)
+            if not _is_transient(error) and not self._ending.is_set():
+                await run.record_unfinished(self._context, due.log, _describe_error(error), incremental=due.incremental)
 
-    async def _run(self, found: DueVerification) -> str | None:
-        """Verify. Returns why that is to be tried again, None where all was compared and remembered."""
+    async def _run(self, due: DueVerification) -> str | None:
+        """Run a verification. Return the reason to retry it, or None if everything was compared and saved."""
         ctx, nice = self._context, limits.WATCH_NICENESS
         report: Verification | run.VotesReport
-        if found.log == "votes":
-            report = await run.verify_votes(
-                ctx, run.build_task(ctx, VoteTask, incremental=found.incremental, nice=nice)
-            )
+        if due.log == "votes":
+            report = await run.verify_votes(ctx, run.build_task(ctx, VoteTask, incremental=due.incremental, nice=nice))
         else:
-            task = run.build_task(ctx, VerificationTask, incremental=found.incremental, nice=nice)
+            task = run.build_task(ctx, VerificationTask, incremental=due.incremental, nice=nice)
             report = await run.verify_transactions(ctx, task)
         return report.not_remembered or "; ".join(report.unchecked) or None
 
-    def _witness(self, runner: asyncio.Runner, target: WitnessTarget) -> None:
-        """Have a witness take the last checkpoint of each log that it lacks."""
+    def _update_witness(self, runner: asyncio.Runner, target: WitnessTarget) -> None:
+        """Submit the last checkpoint of each log to a witness that lacks it."""
         database = self._context.database
 
         def read(run: Callable[[Tx], T], /) -> T:
@@ -190,123 +186,133 @@ class VerificationScheduler:
             return runner.run(database.write(run))
 
         try:
-            found = [each for each in read(witnesses.last_checkpoints) if witnesses.is_missing_at(target, each)]
-            outcomes = [self._taken(target, each, read, write) for each in found]
-            good = all(outcomes)
-        except _TROUBLE as error:
-            good = False
-            self._complain(error)
-        (self._pauses.done if good else self._pauses.failed)(target)
+            missing = [each for each in read(witnesses.last_checkpoints) if witnesses.is_missing_at(target, each)]
+            outcomes = [self._submit(target, each, read, write) for each in missing]
+            succeeded = all(outcomes)
+        except _EXPECTED_ERRORS as error:
+            succeeded = False
+            self._log_error(error)
+        (self._backoff.done if succeeded else self._backoff.failed)(target)
 
-    def _complain(self, error: Exception) -> None:
-        """Tell what went wrong, unless it is that the file is being closed."""
+    def _log_error(self, error: Exception) -> None:
+        """Log an error, unless the database is being closed."""
         if not self._ending.is_set():
-            logger.warning(json.dumps({"event": "watch", "why": _said(error)}))
+            logger.warning(json.dumps({"event": "watch", "why": _describe_error(error)}))
 
-    def _taken(self, target: WitnessTarget, found: StoredCheckpoint, read: Any, write: Any) -> bool:
-        outcome = witnesses.submit_checkpoint(target, found, read, write)
+    def _submit(self, target: WitnessTarget, stored: StoredCheckpoint, read: Any, write: Any) -> bool:
+        outcome = witnesses.submit_checkpoint(target, stored, read, write)
         if outcome.code is not None:
-            self._context.alerts.report_findings("witness", found.log, found.note.partition("\n")[0], [outcome.code])
+            self._context.alerts.report_findings("witness", stored.log, stored.note.partition("\n")[0], [outcome.code])
         elif outcome.outcome == "failed":
-            logger.warning(json.dumps({"event": "witness", "log": found.log, "why": outcome.told}))
+            logger.warning(json.dumps({"event": "witness", "log": stored.log, "why": outcome.told}))
         return outcome.outcome in {"cosigned", "kept"}
 
 
-def _said(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     return error.message if isinstance(error, CortexError) else f"{type(error).__name__}: {error}"
 
 
-def _is_passing(error: Exception) -> bool:
-    """Whether it is worth another attempt, and says nothing of the file: somebody keeps it locked, say."""
+def _is_transient(error: Exception) -> bool:
+    """Check whether an error is worth a retry and implies no damage, such as a locked database."""
     return isinstance(error, Unavailable) and error.retry_after_ms is not None
 
 
-def find_due(tx: Tx, ctx: Context, kept: verified_state.VerifiedState | None) -> list[DueVerification]:
-    """What is to be verified now, by what is written down of earlier runs of any process, and remembered outside.
+def find_due(tx: Tx, ctx: Context, verified: verified_state.VerifiedState | None) -> list[DueVerification]:
+    """Return the verifications that are due, based on the recorded runs and the verified state.
 
-    `kept` is what is remembered outside, None where that cannot be read.
+    `verified` is None if the verified state cannot be read.
     """
-    return [found for log in _LOGS for found in _due(tx, ctx, kept, log)]
+    return [due for log in _LOGS for due in _find_due_for_log(tx, ctx, verified, log)]
 
 
-def _due(tx: Tx, ctx: Context, kept: verified_state.VerifiedState | None, log: LogName) -> list[DueVerification]:
-    if kept is None:
-        return _at_once(ctx, log)
+def _find_due_for_log(
+    tx: Tx, ctx: Context, verified: verified_state.VerifiedState | None, log: LogName
+) -> list[DueVerification]:
+    if verified is None:
+        return _schedule_immediately(ctx, log)
     try:
-        return _scheduled(tx, ctx, kept, log)
+        return _schedule_by_interval(tx, ctx, verified, log)
     except UNFORESEEN:
-        # Whatever ends the question was not written by us: to say what is wrong is what a verification is for.
-        return _at_once(ctx, log)
+        # Cortex did not write data that fails here. Run a verification, which reports what is wrong.
+        return _schedule_immediately(ctx, log)
 
 
-def _at_once(ctx: Context, log: LogName) -> list[DueVerification]:
-    """A whole verification, where any are wanted, unless there was an alarm since the next one would be due."""
-    wanted = [each for each in (ctx.settings.verify_every_seconds, ctx.settings.verify_full_seconds) if each]
-    alarmed = _alarms(ctx, log).whole_at
-    return [DueVerification(log, incremental=False)] if wanted and _is_over(alarmed, times.now(), min(wanted)) else []
+def _schedule_immediately(ctx: Context, log: LogName) -> list[DueVerification]:
+    """Return a full verification, unless scheduling is off or an alarm was raised within the last interval."""
+    intervals = [each for each in (ctx.settings.verify_every_seconds, ctx.settings.verify_full_seconds) if each]
+    alarmed = _load_alarms(ctx, log).whole_at
+    return (
+        [DueVerification(log, incremental=False)]
+        if intervals and _has_elapsed(alarmed, times.now(), min(intervals))
+        else []
+    )
 
 
-def _scheduled(tx: Tx, ctx: Context, kept: verified_state.VerifiedState, log: LogName) -> list[DueVerification]:
+def _schedule_by_interval(
+    tx: Tx, ctx: Context, verified: verified_state.VerifiedState, log: LogName
+) -> list[DueVerification]:
     settings = ctx.settings
-    of: list[VerifiedLog] = [*kept.logs] if log == "transactions" else [kept.votes] if kept.votes is not None else []
-    # A log that was removed with all its traces in the file is still remembered outside.
-    if not of and not (chain.logs(tx) if log == "transactions" else logs.state(tx)):
+    verified_logs: list[VerifiedLog] = (
+        [*verified.logs] if log == "transactions" else [verified.votes] if verified.votes is not None else []
+    )
+    # The verified state still lists a log that was completely removed from the database.
+    if not verified_logs and not (chain.logs(tx) if log == "transactions" else logs.state(tx)):
         return []
-    alarms, every, full = _alarms(ctx, log), settings.verify_every_seconds, settings.verify_full_seconds
-    whole = _Marks(good=min((each.whole_at for each in of), default=""), alarmed=alarms.whole_at)
-    some = _Marks(good=min((each.verified_at for each in of), default=""), alarmed=alarms.some_at)
-    # What could not be read is tried again: by the next run of what is new, where there are such runs.
-    if _has_come(tx, ctx, log, full, whole, full=True, unread=bool(every)):
+    alarms, every, full = _load_alarms(ctx, log), settings.verify_every_seconds, settings.verify_full_seconds
+    full_times = _RunTimes(good=min((each.whole_at for each in verified_logs), default=""), alarmed=alarms.whole_at)
+    any_times = _RunTimes(good=min((each.verified_at for each in verified_logs), default=""), alarmed=alarms.some_at)
+    # Unreadable evidence is retried by the next incremental run if those are enabled, or else by a full run.
+    if _is_due(tx, ctx, log, full, full_times, full=True, unread=bool(every)):
         return [DueVerification(log, incremental=False)]
-    if _has_come(tx, ctx, log, every, some, full=False, unread=False):
+    if _is_due(tx, ctx, log, every, any_times, full=False, unread=False):
         return [DueVerification(log, incremental=True)]
     return []
 
 
-def _alarms(ctx: Context, log: LogName) -> run_history.AlarmsGiven:
+def _load_alarms(ctx: Context, log: LogName) -> run_history.AlarmsGiven:
     return run_history.alarms_given(ctx.settings.home, ctx.database.path, log)
 
 
 @dataclass(frozen=True, slots=True)
-class _Marks:
-    """When a run that found nothing was last remembered outside of the file, and one that alarmed."""
+class _RunTimes:
+    """The times of the last valid run and of the last alarm, as saved outside the database."""
 
     good: str
     alarmed: str
 
 
-def _has_come(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _Marks, *, full: bool, unread: bool) -> bool:
-    """Whether the last run, or the last full one, is that long ago.
+def _is_due(tx: Tx, ctx: Context, log: LogName, seconds: int, marks: _RunTimes, *, full: bool, unread: bool) -> bool:
+    """Check whether the last run, or with `full` the last full run, is at least `seconds` old.
 
-    A run that somebody told to leave passes out is none of these; one that left something unread only if `unread`.
+    Runs that skipped passes do not count. Runs that could not read some evidence count only if `unread` is true.
     """
-    # The marks outside are by this machine's own clock. What alarmed is not told again at once, whatever the file says.
-    if not seconds or not _is_over(marks.alarmed, times.now(), seconds):
+    # The saved times use this machine's clock. Do not repeat a recent alarm, whatever the database says.
+    if not seconds or not _has_elapsed(marks.alarmed, times.now(), seconds):
         return False
     last = next((run for run in run_history.finished_runs(tx, log, full=full) if unread or not run.unchecked), None)
-    if last is None or not last.ok or _is_over(last.at, ctx.now(), seconds):
+    if last is None or not last.ok or _has_elapsed(last.at, ctx.now(), seconds):
         return True
-    # Whoever may edit the file can write a run down in it. Each that found nothing left its mark outside.
-    return _is_over(marks.good, times.now(), seconds)
+    # A run in the database can be forged. Every real valid run also saved its time outside the database.
+    return _has_elapsed(marks.good, times.now(), seconds)
 
 
-def _is_over(at: str, now: str, seconds: int) -> bool:
-    """Whether that long ago; or later than now, since the clock was set back; or no time at all."""
+def _has_elapsed(at: str, now: str, seconds: int) -> bool:
+    """Check whether `at` is at least `seconds` ago. An invalid time or a future one (clock set back) counts too."""
     return not times.is_stored(at) or not 0 <= times.micros(now) - times.micros(at) < seconds * 1_000_000
 
 
 @contextmanager
 def claim(path: Path) -> Iterator[bool]:
-    """Whether this process has the claim; it ends with the block, or with the process. Never waits."""
+    """Try to lock `path` without waiting, and yield whether that worked. The lock ends with the block or process."""
     try:
         private_files.make_folder(path.parent)
         handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
     except (OSError, CortexError):
-        # Where nothing can be claimed, to verify twice is better than not at all.
+        # If locking is impossible, verifying twice is better than not verifying.
         yield True
         return
     try:
-        with file_lock.try_lock(handle) as mine:
-            yield mine
+        with file_lock.try_lock(handle) as is_claimed:
+            yield is_claimed
     finally:
         os.close(handle)

@@ -26,21 +26,21 @@ from cortex.votes.verification.entries import VotesChecked
 from cortex.votes.verification.key_validity import KeyHistory
 from cortex.votes.verification.replay_copy import ReplayCopy
 
-# A shorter log is checked from its beginning every time: that takes a tenth of a second.
+# A shorter log is always checked from the start, which takes a tenth of a second.
 REUSED_ENTRIES_MIN = 1_000
 
 
 class VoteTask(LedgerTask, frozen=True, kw_only=True):
-    """The votes log. Signatures and the rules may be left out, as the texts may; links, tree and checkpoints not."""
+    """A task to verify the votes log. Signatures, policy and texts are optional, but links and checkpoints are not."""
 
     signatures: bool = True
     policy: bool = True
-    # Take signatures and weights as checked for the entries that still hash to the remembered root.
+    # Skip the signatures and weights of the entries that still hash to the verified root.
     reuse: bool = False
 
 
 class VoteVerification(Struct, frozen=True, kw_only=True):
-    """The report of a verification. `ok` is true when nothing was found; it claims no more than what was checked."""
+    """The report of a verification. `ok` is true if the checks that ran found no problem."""
 
     ok: bool
     findings: list[Finding]
@@ -51,33 +51,35 @@ class VoteVerification(Struct, frozen=True, kw_only=True):
     merkle_roots: int
     checkpoints: int
     root: str | None
-    checked_from: Annotated[int, Meta(description="The first entry that was read; those before were verified earlier.")]
+    checked_from: Annotated[int, Meta(description="The first entry that was read; earlier ones were already verified.")]
     passes: list[str]
-    signatures: Annotated[int, Meta(description="How many signatures of agents and admins were checked.")]
-    checkpoint_key: Annotated[str, Meta(description="Whose key the checkpoints were checked against.")]
-    texts: Annotated[int, Meta(description="How many texts of facts that were voted on were compared.")]
-    reasons: Annotated[int, Meta(description="How many reasons of votes and resolutions were compared.")]
-    reasons_given: Annotated[int, Meta(description="How many there were; those that are not held are no finding.")]
-    memory: Annotated[str, Meta(description="What was remembered outside the file, and used.")]
-    not_remembered: Annotated[str | None, Meta(description="Why this could not be remembered outside the file.")]
+    signatures: Annotated[int, Meta(description="Number of agent and admin signatures checked.")]
+    checkpoint_key: Annotated[str, Meta(description="The key that the checkpoints were checked against.")]
+    texts: Annotated[int, Meta(description="Number of voted-on fact texts compared.")]
+    reasons: Annotated[int, Meta(description="Number of vote and resolution reasons compared.")]
+    reasons_given: Annotated[
+        int, Meta(description="Number of reasons in the log; a missing reason text is not a finding.")
+    ]
+    memory: Annotated[str, Meta(description="The earlier verification, saved outside the database, that was compared.")]
+    not_remembered: Annotated[str | None, Meta(description="Why the result could not be saved outside the database.")]
     reused: Annotated[int, Meta(description="Entries that are unchanged since their signatures were checked.")] = 0
-    texts_absent: Annotated[int, Meta(description="Texts voted on that have not arrived from their node.")] = 0
+    texts_absent: Annotated[int, Meta(description="Voted-on texts that have not arrived from their node yet.")] = 0
     pass_ms: Annotated[dict[str, float], Meta(description="Milliseconds by pass; integrity includes checkpoints.")] = {}
 
     @property
     def exit_code(self) -> int:
-        """0 valid, 1 tampered, 3 where there was no log to check."""
+        """0 if valid, 1 if tampered with, 3 if there was no log to check."""
         if not self.ok:
             return 1
         return 0 if self.origin is not None else 3
 
 
-# Every pass over the votes log, where none is left out. What is not incremental also has `structure`.
+# The passes of a complete verification. A non-incremental run also has `structure`.
 PASSES = frozenset({"schema", "integrity", "checkpoints", "signatures", "policy", "text"})
 
 
 class VotesExamined(Struct, frozen=True, kw_only=True):
-    """What the passes found, and what is to be remembered where what others keep bears it out too."""
+    """The report of the passes, and the state to save if witnesses and receipts agree too."""
 
     report: VoteVerification
     remember: VerifiedVotesLog | None
@@ -85,18 +87,18 @@ class VotesExamined(Struct, frozen=True, kw_only=True):
 
 NO_LOG = "none: there is no votes log"
 
-# What holds nothing as long as there is no log.
-_OF_A_LOG = (
+# These tables must be empty while there is no log.
+_LOG_TABLES = (
     "vote_ledger", "vote_tree", "vote_merkle_roots", "vote_agent", "vote_key", "vote_current", "vote_tally",
     "vote_judged", "vote_seal", "vote_checkpoints", "vote_reason",
 )  # fmt: skip
 
-# The tables that the passes read, and so their indexes.
-TABLES = ("vote_log", *_OF_A_LOG, "transactions", "revision")
+# The tables that the passes read. Their indexes are checked too.
+TABLES = ("vote_log", *_LOG_TABLES, "transactions", "revision")
 
 
 class PassTimer:
-    """Each pass lasts from the end of the one before."""
+    """A timer that measures each pass from the end of the previous one."""
 
     def __init__(self) -> None:
         self.names: list[str] = []
@@ -104,7 +106,7 @@ class PassTimer:
         self._since = time.perf_counter()
 
     def finish(self, name: str, *included: str) -> None:
-        """A pass has ended, with others that were made in the same sweep."""
+        """Record the end of a pass, and of any `included` passes that ran as part of it."""
         now = time.perf_counter()
         self.names += [name, *included]
         self.ms[name] = round((now - self._since) * 1000, 1)
@@ -112,36 +114,36 @@ class PassTimer:
 
 
 def verify(tx: Tx, task: VoteTask, progress: Progress) -> VotesExamined:
-    """Every pass that is asked for, on the snapshot of `tx`, against what is remembered outside the file."""
+    """Run the requested passes on the snapshot of `tx`, comparing with the verified state."""
     copy_file = replay_copy.copy_path(Path(task.home), Path(task.database))
     report, after = examine(tx, task, runner.load_remembered(task).votes, copy_file, progress)
     return VotesExamined(report=report, remember=after if report.ok else None)
 
 
 def remember(task: VoteTask, votes: VerifiedVotesLog) -> str | None:
-    """Remember outside the file what was found valid. Returns why that could not be done, None where it was."""
+    """Save a valid result outside the database. Return the reason on failure, or None."""
 
-    def change(newer: verified_state.VerifiedState) -> verified_state.VerifiedState:
-        # Another verification may have remembered more meanwhile: what is remembered never shrinks by itself.
-        return structs.replace(newer, votes=votes if task.accept else _longer(votes, newer.votes))
+    def merge_state(newer: verified_state.VerifiedState) -> verified_state.VerifiedState:
+        # Another verification may have saved a longer log in the meantime, and the saved state must never shrink.
+        return structs.replace(newer, votes=votes if task.accept else _pick_longer(votes, newer.votes))
 
-    return runner.update_remembered(task, change)
+    return runner.update_remembered(task, merge_state)
 
 
-def _longer(one: VerifiedVotesLog, other: VerifiedVotesLog | None) -> VerifiedVotesLog:
-    if other is None or one.origin != other.origin:
-        return one
-    ours, theirs = ((log.size, log.signed_size, log.text_size) for log in (one, other))
-    chosen = one if ours >= theirs else other
-    return structs.replace(chosen, whole_at=max(one.whole_at, other.whole_at))
+def _pick_longer(state: VerifiedVotesLog, other: VerifiedVotesLog | None) -> VerifiedVotesLog:
+    if other is None or state.origin != other.origin:
+        return state
+    ours, theirs = ((log.size, log.signed_size, log.text_size) for log in (state, other))
+    chosen = state if ours >= theirs else other
+    return structs.replace(chosen, whole_at=max(state.whole_at, other.whole_at))
 
 
 def examine(
     tx: Tx, task: VoteTask, remembered: VerifiedVotesLog | None, copy_file: Path | None, progress: Progress
 ) -> tuple[VoteVerification, VerifiedVotesLog | None]:
-    """Every pass, against what is `remembered`. Returns the report and what is to be remembered if it is good.
+    """Run every pass, comparing with `remembered`. Return the report, and the state to save if it is valid.
 
-    `copy_file` is where the replayed tables are kept for the next run; None for nowhere.
+    `copy_file` stores the replayed tables for the next run. If it is None, they are not saved.
     """
     findings, passes = Findings(), PassTimer()
     log, before = None, None
@@ -149,29 +151,29 @@ def examine(
         with unforeseen(findings, "the state row", "TREE_STATE"):
             log = logs.state(tx)
             before = remembered if remembered is not None and log and remembered.origin == log.origin else None
-            _check_gone(tx, log, None if before else remembered, findings)
+            _check_missing_log(tx, log, None if before else remembered, findings)
     if log is None:
-        return _report(findings, ["schema"], None), None
+        return _build_report(findings, ["schema"], None), None
     passes.finish("schema")
     if not task.incremental:
         runner.check_structure(tx, TABLES, findings)
         passes.finish("structure")
-    checked, after, known = VotesChecked(log.size, b"", log.votes, 0, 0, 0), None, None
+    checked, after, reusable = VotesChecked(log.size, b"", log.votes, 0, 0, 0), None, None
     with unforeseen(findings, "the log", origin=log.origin):
         checked, after = entries.check(
             tx, log, findings, remembered=before, incremental=task.incremental, progress=progress
         )
-        known = _find_reusable(task, before, checked, findings)
+        reusable = _find_reusable(task, before, checked, findings)
     passes.finish("integrity", "checkpoints")
-    signed, unsaved = _events(tx, task, log, checked, known, copy_file, findings, passes, progress)
+    signed, save_error = _check_events(tx, task, log, checked, reusable, copy_file, findings, passes, progress)
     texts = VotedTextsChecked()
     if task.text:
-        since = 0 if known is None or not task.incremental else min(known.text_size, known.size)
+        since = 0 if reusable is None or not task.incremental else min(reusable.text_size, reusable.size)
         with unforeseen(findings, "the texts", origin=log.origin):
             texts = voted_texts.check(tx, log.origin, findings, since=since, progress=progress)
         passes.finish("text")
     report = structs.replace(
-        _report(findings, passes.names, log.origin),
+        _build_report(findings, passes.names, log.origin),
         size=checked.size,
         votes=checked.votes,
         merkle_roots=checked.merkle_roots,
@@ -179,23 +181,23 @@ def examine(
         root=checked.root.hex(),
         checked_from=checked.checked_from,
         signatures=signed,
-        checkpoint_key=key_used(_own(task, log), log.vkey),
+        checkpoint_key=key_used(_find_own_vkey(task, log), log.vkey),
         texts=texts.texts,
         texts_absent=texts.absent,
         reasons=texts.held,
         reasons_given=texts.given,
         memory=describe_remembered(before),
-        not_remembered=unsaved,
-        reused=0 if known is None or task.incremental else min(known.signed_size, known.size),
+        not_remembered=save_error,
+        reused=0 if reusable is None or task.incremental else min(reusable.signed_size, reusable.size),
         pass_ms={"integrity": passes.ms["integrity"]} | passes.ms,
     )
-    return report, None if after is None else _remembered(task, before, after, resumed=known is not None)
+    return report, None if after is None else _build_verified_state(task, before, after, resumed=reusable is not None)
 
 
 def _find_reusable(
     task: VoteTask, before: VerifiedVotesLog | None, checked: VotesChecked, findings: Findings
 ) -> VerifiedVotesLog | None:
-    """The earlier verification that this one goes on from, if any."""
+    """Return the earlier verification that this one can resume from, if any."""
     if before is None or before.size > checked.size:
         return None
     # Without findings, the integrity pass has hashed these entries to the remembered root.
@@ -203,23 +205,23 @@ def _find_reusable(
     return before if task.incremental or unchanged else None
 
 
-def _remembered(
+def _build_verified_state(
     task: VoteTask, before: VerifiedVotesLog | None, after: VerifiedVotesLog, *, resumed: bool
 ) -> VerifiedVotesLog:
-    """What is to be remembered, with what was checked earlier of what this run left out."""
+    """Return the state to save. For passes that this run skipped, keep the progress of earlier runs."""
     size, now = after.size, times.now()
-    whole = not (task.incremental or resumed) and task.signatures and task.policy and task.text
+    is_full = not (task.incremental or resumed) and task.signatures and task.policy and task.text
     return structs.replace(
         after,
         verified_at=now,
-        whole_at=now if whole else before.whole_at if before else "",
+        whole_at=now if is_full else before.whole_at if before else "",
         signed_size=size if task.signatures else min(before.signed_size if before else 0, size),
         text_size=size if task.text else min(before.text_size if before else 0, size),
         receipts=before.receipts if before else [],
     )
 
 
-def _report(findings: Findings, passes: list[str], origin: str | None) -> VoteVerification:
+def _build_report(findings: Findings, passes: list[str], origin: str | None) -> VoteVerification:
     return VoteVerification(
         ok=not findings.list, findings=findings.list, more_findings=findings.more, origin=origin, size=0, votes=0,
         merkle_roots=0, checkpoints=0, root=None, checked_from=0, passes=passes, signatures=0,
@@ -227,55 +229,63 @@ def _report(findings: Findings, passes: list[str], origin: str | None) -> VoteVe
     )  # fmt: skip
 
 
-def _own(task: VoteTask, log: Log) -> str | None:
+def _find_own_vkey(task: VoteTask, log: Log) -> str | None:
     return runner.own_vkey(NodeKey(Path(task.key)), log.origin)
 
 
-def _check_gone(tx: Tx, log: Log | None, remembered: VerifiedVotesLog | None, findings: Findings) -> None:
-    """What is `remembered` of a log that is not this one, and what is left of one that has no state."""
+def _check_missing_log(tx: Tx, log: Log | None, remembered: VerifiedVotesLog | None, findings: Findings) -> None:
+    """Report a verified log that no longer exists, and any rows that remain without a state row."""
     if remembered is not None:
-        told = (
-            f"the votes log that had {counted(remembered.size, 'entry', 'entries')} at {remembered.verified_at} is gone"
+        message = (
+            f"the votes log that had {counted(remembered.size, 'entry', 'entries')} at {remembered.verified_at} is "
+            "missing"
         )
-        findings.add("ROLLBACK", told, origin=remembered.origin)
-    for table in _OF_A_LOG if log is None else ():
+        findings.add("ROLLBACK", message, origin=remembered.origin)
+    for table in _LOG_TABLES if log is None else ():
         if value(tx, f"SELECT 1 FROM {table} LIMIT 1") is not None:
-            findings.add("TREE_STATE", f"{table} has rows, and the state row of the votes log is gone")
+            findings.add("TREE_STATE", f"{table} has rows, but the state row of the votes log is missing")
 
 
-def _events(
+def _check_events(
     tx: Tx,
     task: VoteTask,
     log: Log,
     checked: VotesChecked,
-    known: VerifiedVotesLog | None,
+    reusable: VerifiedVotesLog | None,
     copy_file: Path | None,
     findings: Findings,
     passes: PassTimer,
     progress: Progress,
 ) -> tuple[int, str | None]:
-    """Who signed, and what the rules make of it. Returns how many signatures were checked, and why no copy is kept."""
+    """Check the signatures and replay the rules. Return the signature count and any error saving the replay copy."""
     origin, size = log.origin, checked.size
-    start = 0 if known is None else min(known.signed_size, known.size)
-    with replay_copy.open_copy(copy_file, tx, origin, size, checked.root, resume=known is not None) as copy:
-        done = signatures.SignaturesChecked()
+    start = 0 if reusable is None else min(reusable.signed_size, reusable.size)
+    with replay_copy.open_copy(copy_file, tx, origin, size, checked.root, resume=reusable is not None) as copy:
+        signature_result = signatures.SignaturesChecked()
         if task.signatures:
             with unforeseen(findings, "the signatures", origin=origin):
-                keys = _keys(tx, copy, origin, start)
-                done = signatures.check(tx, origin, findings, start=start, keys=keys, progress=progress)
+                keys = _load_keys(tx, copy, origin, start)
+                signature_result = signatures.check(tx, origin, findings, start=start, keys=keys, progress=progress)
             passes.finish("signatures")
         if not task.policy:
-            return done.count, None
+            return signature_result.count, None
         with unforeseen(findings, "the rules", origin=origin):
             replay.check(
-                tx, origin, findings, copy, size=size, void=done.void, progress=progress, all_rows=not task.incremental
+                tx,
+                origin,
+                findings,
+                copy,
+                size=size,
+                void=signature_result.void,
+                progress=progress,
+                all_rows=not task.incremental,
             )
         passes.finish("policy")
-        return done.count, None if findings.list or copy_file is None else copy.keep()
+        return signature_result.count, None if findings.list or copy_file is None else copy.keep()
 
 
-def _keys(tx: Tx, copy: ReplayCopy, origin: str, start: int) -> KeyHistory:
-    """The keys at `start`. A copy that is damaged says nothing against the file."""
+def _load_keys(tx: Tx, copy: ReplayCopy, origin: str, start: int) -> KeyHistory:
+    """Return the keys as of entry `start`. A damaged replay copy is rebuilt, and is not a finding."""
     if copy.resumed:
         try:
             return key_validity.keys_at(tx, copy.tx, origin, start)

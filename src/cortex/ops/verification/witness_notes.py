@@ -1,4 +1,4 @@
-"""Reading the last checkpoints that witnesses hold of logs, as far as they can be had without asking over a network."""
+"""The last checkpoints of file and git witnesses, which can be read without a network request."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from cortex.settings import Settings
 
 @dataclass(slots=True)
 class WitnessNotes:
-    """What witnesses hold, what there is to say of each, and which could not be read."""
+    """The witnesses' notes (`held`), a report line for each witness (`told`), and read errors (`unread`)."""
 
     held: list[WitnessNote] = field(default_factory=list)
     told: list[str] = field(default_factory=list)
@@ -21,29 +21,33 @@ class WitnessNotes:
 
 
 def read(settings: Settings, origins: Sequence[str], command: str) -> WitnessNotes:
-    """What the configured witnesses hold of logs; `command` has those compare that only answer over a network."""
-    found = WitnessNotes()
+    """Read the configured witnesses' notes. For HTTP witnesses, suggest `command`, which contacts them."""
+    result = WitnessNotes()
     for target in witnesses.configured_witnesses(settings) if origins else ():
         if target.kind == "http":
-            found.told.append(f"witness {target.place}: not asked here; `{command}` has it compare")
+            result.told.append(f"witness {target.place}: not contacted; run `{command}` to compare with it")
             continue
         try:
-            held = _held(target, origins)
+            notes = _read_notes(target, origins)
         except CortexError as error:
-            found.unread.append(f"witness {target}: cannot be read ({error.message})")
+            result.unread.append(f"witness {target}: cannot be read ({error.message})")
             continue
-        found.told.append(f"witness {target}: {_told(len(held), len(origins))}")
-        found.held += held
-    return found
+        result.told.append(f"witness {target}: {_describe_coverage(len(notes), len(origins))}")
+        result.held += notes
+    return result
 
 
-def _held(target: WitnessTarget, origins: Sequence[str]) -> list[WitnessNote]:
+def _read_notes(target: WitnessTarget, origins: Sequence[str]) -> list[WitnessNote]:
     notes = ((origin, client.last_note(target, origin)) for origin in origins)
-    named = runner.storable(str(target))
-    return [WitnessNote(named, origin, note) for origin, note in notes if note is not None]
+    witness = runner.storable(str(target))
+    return [WitnessNote(witness, origin, note) for origin, note in notes if note is not None]
 
 
-def _told(held: int, of: int) -> str:
-    if not held:
-        return f"has seen nothing of {'this log' if of == 1 else f'these {of} logs'}"
-    return "compared" if held == of else f"compared with {held} of {of} logs; has seen nothing of the others"
+def _describe_coverage(note_count: int, log_count: int) -> str:
+    if not note_count:
+        return f"has no checkpoint of {'this log' if log_count == 1 else f'these {log_count} logs'}"
+    return (
+        "compared"
+        if note_count == log_count
+        else f"compared with {note_count} of {log_count} logs; has no checkpoint of the others"
+    )

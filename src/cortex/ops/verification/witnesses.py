@@ -1,4 +1,4 @@
-"""Having others vouch for checkpoints: witnesses take them, an authority says when they were there. Both logs alike."""
+"""Submission of either log's checkpoints to witnesses and to a timestamp authority."""
 
 import asyncio
 from collections.abc import Callable
@@ -29,12 +29,12 @@ Code = Literal["ROLLBACK", "SPLIT_VIEW", "HISTORY_REWRITTEN"]
 
 CODES: tuple[Code, ...] = ("ROLLBACK", "SPLIT_VIEW", "HISTORY_REWRITTEN")
 
-Witness = Annotated[bool, Meta(description="Have the configured witnesses take it, which they do unless this is off.")]
+Witness = Annotated[bool, Meta(description="Send the checkpoint to the configured witnesses (default: on).")]
 Timestamp = Annotated[bool, Meta(description="Ask the configured authority for an RFC 3161 timestamp.")]
 
 
 class WitnessResult(Struct, frozen=True, kw_only=True):
-    """What became of a checkpoint at one witness: it signed or kept it, has `seen` another history, or `failed`."""
+    """One witness's outcome: it `cosigned` or `kept` the checkpoint, has `seen` a different history, or `failed`."""
 
     witness: str
     outcome: Literal["cosigned", "kept", "seen", "failed"]
@@ -43,7 +43,7 @@ class WitnessResult(Struct, frozen=True, kw_only=True):
 
 
 class StampedNote(Struct, frozen=True, kw_only=True):
-    """A timestamp of a checkpoint's text; `at` and `by` where it was checked with root certificates."""
+    """A checkpoint's timestamp. `at` and `by` are set if it was verified against root certificates."""
 
     bytes: int
     at: str | None
@@ -53,7 +53,7 @@ class StampedNote(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class StoredCheckpoint:
-    """A checkpoint that is stored, and where."""
+    """A stored checkpoint and the log that it belongs to."""
 
     log: LogName
     number: int
@@ -65,37 +65,38 @@ class StoredCheckpoint:
 
 
 class InTransaction(Protocol):
-    """Runs a function in a transaction and waits for its result."""
+    """A callable that runs a function in a transaction and waits for its result."""
 
     def __call__(self, run: Callable[[Tx], T], /) -> T: ...
 
 
 def configured_witnesses(settings: Settings) -> list[WitnessTarget]:
-    """The configured witnesses."""
     return [client.parse_target(text) for text in settings.witnesses]
 
 
 def last_checkpoints(tx: Tx) -> list[StoredCheckpoint]:
-    """The newest checkpoint of each log that this file appends to."""
-    state, found = chain.active_log(tx), []
+    """Return the newest checkpoint of each log that this database appends to."""
+    state, checkpoints = chain.active_log(tx), []
     if state is not None and state.checkpoints:
         note = _read_note(chain.open_log(tx, state.id), state.sealed_size)
-        found.append(StoredCheckpoint("transactions", state.id, state.sealed_size, note))
+        checkpoints.append(StoredCheckpoint("transactions", state.id, state.sealed_size, note))
     if (last := logs.open_log(tx).find_last_checkpoint()) is not None:
-        found.append(StoredCheckpoint("votes", 0, last[1], last[0]))
-    return found
+        checkpoints.append(StoredCheckpoint("votes", 0, last[1], last[0]))
+    return checkpoints
 
 
 def _read_note(log: StoredLog, size: int) -> str:
     note: str | None = log.read_checkpoint_column(size, "note")
     if note is None:
-        raise Conflict(f"there is no checkpoint of {counted(size, 'entry', 'entries')} any more", "make one anew")
+        raise Conflict(
+            f"the checkpoint of {counted(size, 'entry', 'entries')} no longer exists", "create a new checkpoint"
+        )
     return note
 
 
-def is_missing_at(target: WitnessTarget, found: StoredCheckpoint) -> bool:
-    """Whether a witness has not taken a checkpoint yet, as far as that can be seen from here."""
-    head, signatures = checkpoint.parse(found.note)
+def is_missing_at(target: WitnessTarget, stored: StoredCheckpoint) -> bool:
+    """Check whether a witness lacks a checkpoint, without making a network request."""
+    head, signatures = checkpoint.parse(stored.note)
     if target.kind != "http":
         last = client.last_note(target, head.origin)
         return last is None or checkpoint.parse(last)[0].size < head.size
@@ -105,20 +106,20 @@ def is_missing_at(target: WitnessTarget, found: StoredCheckpoint) -> bool:
 
 
 def submit_checkpoint(
-    target: WitnessTarget, found: StoredCheckpoint, read: InTransaction, write: InTransaction
+    target: WitnessTarget, stored: StoredCheckpoint, read: InTransaction, write: InTransaction
 ) -> WitnessResult:
-    """Have a witness take a checkpoint; its lines are added to the stored note. Blocks, up to a minute."""
-    shown = target.place if target.kind == "http" else str(target)
+    """Submit a checkpoint to a witness, and add its cosignatures to the stored note. Blocks for up to a minute."""
+    name = target.place if target.kind == "http" else str(target)
     try:
-        taken = client.submit(target, found.note, lambda old: read(lambda tx: _consistency(tx, found, old)))
-        if taken.lines:
-            write(lambda tx: _add_lines(tx, found, taken.lines))
+        reply = client.submit(target, stored.note, lambda old: read(lambda tx: _prove_consistency(tx, stored, old)))
+        if reply.lines:
+            write(lambda tx: _add_lines(tx, stored, reply.lines))
     except Conflict as error:
         code = next((code for code in CODES if error.message.startswith(f"{code}:")), None)
-        return WitnessResult(witness=shown, outcome="failed" if code is None else "seen", code=code, told=error.message)
+        return WitnessResult(witness=name, outcome="failed" if code is None else "seen", code=code, told=error.message)
     except CortexError as error:
-        return WitnessResult(witness=shown, outcome="failed", told=error.message)
-    return WitnessResult(witness=shown, outcome="cosigned" if taken.lines else "kept")
+        return WitnessResult(witness=name, outcome="failed", told=error.message)
+    return WitnessResult(witness=name, outcome="cosigned" if reply.lines else "kept")
 
 
 async def attest_head(
@@ -131,10 +132,10 @@ async def attest_head(
     return structs.replace(head, note=note, witnesses=results, timestamp=stamp)
 
 
-async def ask_witnesses(ctx: Context, found: StoredCheckpoint, *, wanted: bool | None) -> list[WitnessResult]:
-    """What each configured witness says to a checkpoint: none are asked where that is not `wanted`."""
-    asked = configured_witnesses(ctx.settings) if wanted is not False else []
-    if wanted and not asked:
+async def ask_witnesses(ctx: Context, stored: StoredCheckpoint, *, wanted: bool | None) -> list[WitnessResult]:
+    """Submit a checkpoint to every configured witness, unless `wanted` is False."""
+    targets = configured_witnesses(ctx.settings) if wanted is not False else []
+    if wanted and not targets:
         raise Invalid("no witnesses are configured", "set `witnesses`, see docs/ledger.md")
     loop = asyncio.get_running_loop()
 
@@ -145,58 +146,60 @@ async def ask_witnesses(ctx: Context, found: StoredCheckpoint, *, wanted: bool |
         return asyncio.run_coroutine_threadsafe(ctx.database.write(run), loop).result()
 
     return list(
-        await asyncio.gather(*(asyncio.to_thread(submit_checkpoint, target, found, read, write) for target in asked))
+        await asyncio.gather(*(asyncio.to_thread(submit_checkpoint, target, stored, read, write) for target in targets))
     )
 
 
-async def timestamp_checkpoint(ctx: Context, found: StoredCheckpoint) -> StampedNote:
-    """A timestamp of a checkpoint's text: the one it has, else a new one, which is kept with the checkpoint."""
-    token: bytes | None = await ctx.database.read(lambda tx: _token(tx, found))
-    text = checkpoint.split_note(found.note)[0].encode()
+async def timestamp_checkpoint(ctx: Context, stored: StoredCheckpoint) -> StampedNote:
+    """Return a checkpoint's timestamp, requesting and storing one if it has none."""
+    token: bytes | None = await ctx.database.read(lambda tx: _read_token(tx, stored))
+    text = checkpoint.split_note(stored.note)[0].encode()
     if token is None:
         url = ctx.settings.timestamp_url
         if url is None:
-            raise Invalid("no timestamp authority is configured", "set timestamp.url to that of an RFC 3161 authority")
+            raise Invalid(
+                "no timestamp authority is configured", "set timestamp.url to the URL of an RFC 3161 authority"
+            )
         token = await asyncio.to_thread(timestamp.request_timestamp, url, text)
-        given = token
-        token = await ctx.database.write(lambda tx: _keep_token(tx, found, given))
+        new_token = token
+        token = await ctx.database.write(lambda tx: _store_token(tx, stored, new_token))
     if ctx.settings.timestamp_roots is None:
         return StampedNote(bytes=len(token), at=None, by=None, told="not checked: timestamp.roots is not set")
-    checked = timestamp.check(token, text, _roots(ctx.settings.timestamp_roots))
+    checked = timestamp.check(token, text, _read_roots(ctx.settings.timestamp_roots))
     return StampedNote(bytes=len(token), at=checked.at, by=checked.by, told=None)
 
 
-def exit_code(found: list[WitnessResult]) -> int:
-    """1 where a witness has seen another history, 3 where one could not be had, else 0."""
-    outcomes = {each.outcome for each in found}
+def exit_code(results: list[WitnessResult]) -> int:
+    """Return 1 if a witness has seen a different history, 3 if one failed, and otherwise 0."""
+    outcomes = {each.outcome for each in results}
     return 1 if "seen" in outcomes else 3 if "failed" in outcomes else 0
 
 
-def _consistency(tx: Tx, found: StoredCheckpoint, old: int) -> list[bytes]:
-    return merkle.consistency_proof(old, found.size, found.open_log(tx).read_node)
+def _prove_consistency(tx: Tx, stored: StoredCheckpoint, old: int) -> list[bytes]:
+    return merkle.consistency_proof(old, stored.size, stored.open_log(tx).read_node)
 
 
-def _add_lines(tx: Tx, found: StoredCheckpoint, lines: tuple[str, ...]) -> None:
-    """Add to the note as it is now: others may have added theirs meanwhile."""
-    log = found.open_log(tx)
-    log.write_checkpoint_column(found.size, "note", cosignature.add_lines(_read_note(log, found.size), lines))
+def _add_lines(tx: Tx, stored: StoredCheckpoint, lines: tuple[str, ...]) -> None:
+    """Add cosignatures to the note as it is stored now, since other witnesses may have added theirs."""
+    log = stored.open_log(tx)
+    log.write_checkpoint_column(stored.size, "note", cosignature.add_lines(_read_note(log, stored.size), lines))
 
 
-def _token(tx: Tx, found: StoredCheckpoint) -> bytes | None:
-    token: bytes | None = found.open_log(tx).read_checkpoint_column(found.size, "external_proof")
+def _read_token(tx: Tx, stored: StoredCheckpoint) -> bytes | None:
+    token: bytes | None = stored.open_log(tx).read_checkpoint_column(stored.size, "external_proof")
     return token
 
 
-def _keep_token(tx: Tx, found: StoredCheckpoint, token: bytes) -> bytes:
-    """The token that is kept: the first one, whose time says more."""
-    kept = _token(tx, found)
-    if kept is None:
-        found.open_log(tx).write_checkpoint_column(found.size, "external_proof", token)
-    return kept or token
+def _store_token(tx: Tx, stored: StoredCheckpoint, token: bytes) -> bytes:
+    """Store a token unless one exists, and return the stored one. An earlier time proves more."""
+    existing = _read_token(tx, stored)
+    if existing is None:
+        stored.open_log(tx).write_checkpoint_column(stored.size, "external_proof", token)
+    return existing or token
 
 
-def _roots(path: Path) -> bytes:
+def _read_roots(path: Path) -> bytes:
     try:
         return read_start(path, limits.TIMESTAMP_ROOTS_BYTES_MAX + 1)
     except OSError as error:
-        raise Unavailable(f"{path} cannot be read ({error.strerror})", "see timestamp.roots") from None
+        raise Unavailable(f"cannot read {path}: {error.strerror}", "check the timestamp.roots setting") from None

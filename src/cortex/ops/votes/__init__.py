@@ -1,1 +1,1 @@
-"""Operations on votes: cast, read and resolve them, and the votes log as a whole."""
+"""Operations that cast, read and resolve votes, and operations on the votes log."""

@@ -1,4 +1,4 @@
-"""Voting: one vote, or several in one transaction."""
+"""The operations that cast one vote, or several in one transaction."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -46,10 +46,10 @@ ADVICE = (_ASK_FOR_REASON, _OWN_FACT)
 
 
 class CountedVote(Tally, frozen=True, kw_only=True):
-    """A vote in the ledger, and where the fact stands with it.
+    """A recorded vote, and the fact's tally after it.
 
-    `repeated`: this vote_id was counted before, nothing changed. `promise` is the log's signed word that the entry will
-    stay.
+    `repeated` is true if this vote_id was already counted, so nothing changed. `promise` is the log's signed commitment
+    to keep the entry.
     """
 
     agent: str
@@ -67,9 +67,9 @@ class CountedVote(Tally, frozen=True, kw_only=True):
     repeated: bool
     promise: str | None
     notes: list[str]
-    queued: Annotated[bool, Meta(description="It waits on a device for the hub: no weight yet, and `entry` is -1.")] = (
-        False
-    )
+    queued: Annotated[
+        bool, Meta(description="Queued on this device for the hub; it has no weight yet and `entry` is -1.")
+    ] = False
 
 
 class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -78,10 +78,9 @@ class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_
     key: Annotated[fields.KeyPath, Meta(description="File with the agent's private key.")] | None = None
 
     def check(self) -> None:
-        """Raise Invalid or TooLarge for what the field types alone do not say."""
         NewVote.check(self)
         if self.key is not None and self.ballot is not None:
-            raise Invalid("both a key and a signed ballot are given", "give one of them")
+            raise Invalid("key and ballot cannot be used together", "pass only one of them")
 
 
 @operation(
@@ -105,8 +104,8 @@ class CastVote(NewVote, Request[CountedVote], frozen=True, kw_only=True, forbid_
 async def cast(ctx: Context, request: CastVote) -> CountedVote:
     """Vouch for a fact (1), dispute it (-1, with evidence in `reason`), or withdraw your vote (0).
 
-    Counts for the fact's newest revision, with the weight that the agent has earned. The answer says where the fact
-    stands and what a verdict still lacks.
+    The vote applies to the fact's newest revision, weighted by the agent's reputation. The result shows the fact's
+    score and what is still needed for a verdict.
     """
     refuse_secrets.check_reason(request.reason, allow_secret=request.allow_secret)
     return (await _cast(ctx, [request], request.key))[0]
@@ -120,19 +119,21 @@ class CastVotes(Request["CountedVotes"], frozen=True, kw_only=True):
     ]
 
     def check(self) -> None:
-        """Check each vote and name the one that is wrong."""
+        """Validate each vote, naming the invalid one in the error."""
         seen: set[object] = set()
         for number, vote in enumerate(self.votes):
             with name_item_in_errors(number, len(self.votes)):
                 vote.check()
-                given = vote.vote_id if vote.ballot is None else vote.ballot.get("id")
-                if given is not None and given in seen:
-                    raise Invalid(f"the vote_id {str(given)[:60]} stands twice in one batch", "give each vote its own")
-                seen.add(given)
+                vote_id = vote.vote_id if vote.ballot is None else vote.ballot.get("id")
+                if vote_id is not None and vote_id in seen:
+                    raise Invalid(
+                        f"duplicate vote_id in the batch: {str(vote_id)[:60]}", "use a different id for each vote"
+                    )
+                seen.add(vote_id)
 
 
 class CountedVotes(Struct, frozen=True, kw_only=True):
-    """The votes of a batch in the order given."""
+    """The votes of a batch, in the order of the request."""
 
     votes: list[CountedVote]
 
@@ -149,28 +150,34 @@ class CountedVotes(Struct, frozen=True, kw_only=True):
     growing=True,
 )
 async def cast_batch(ctx: Context, request: CastVotes) -> CountedVotes:
-    """Vote on several facts in one transaction: all of the votes count, or none and the wrong one is named."""
-    await refuse_secrets.in_thread_if_long(request, _screen, request.votes)
+    """Vote on several facts in one transaction.
+
+    If any vote is invalid, none is counted and the error names it.
+    """
+    await refuse_secrets.in_thread_if_long(request, _check_reasons_for_secrets, request.votes)
     return CountedVotes(votes=await _cast(ctx, request.votes, None))
 
 
-def _screen(votes: Sequence[NewVote]) -> None:
+def _check_reasons_for_secrets(votes: Sequence[NewVote]) -> None:
     for number, vote in enumerate(votes):
         with name_item_in_errors(number, len(votes)):
             refuse_secrets.check_reason(vote.reason, allow_secret=vote.allow_secret)
 
 
 def find_hub_loop(ctx: Context) -> Syncing | None:
-    """The sync loop of a device, whose hub counts its votes. None on any other node."""
+    """Return the sync loop if this is a device, whose votes are counted by its hub. Otherwise return None."""
     return ctx.sync.current_loop() if ctx.settings.hub_file.exists() else None
 
 
 async def cast_here_or_at_hub(ctx: Context, votes: list[NewVote], *, needs_trust: bool = False) -> list[CountedVote]:
-    """Cast votes for another operation, in one transaction. `needs_trust` makes the calling person trusted or fails."""
+    """Cast votes for another operation, in one transaction.
+
+    With `needs_trust`, make the calling person trusted, or fail if that is impossible.
+    """
     if (hub := find_hub_loop(ctx)) is None:
         return await _cast(ctx, votes, None, needs_trust=needs_trust)
-    answer: Any = await hub.run_operation(ctx, cast_batch, CastVotes(votes=votes))
-    return list(answer.votes)
+    response: Any = await hub.run_operation(ctx, cast_batch, CastVotes(votes=votes))
+    return list(response.votes)
 
 
 async def _cast(
@@ -178,74 +185,83 @@ async def _cast(
 ) -> list[CountedVote]:
     if ctx.keyring.origin is not None:
         try:
-            return await _with_news(ctx, *await _ordered(ctx, votes, key_file, needs_trust), [])
+            return await _add_registration_notes(ctx, *await _append_votes(ctx, votes, key_file, needs_trust), [])
         except NotFound:
             if await ctx.database.read(logs.state) is not None:
                 raise
-            ctx.keyring.forget()  # a backup from before the log came back
-    async with registration_notes.votes_log_ready(ctx) as began:
-        counted, registered = await _ordered(ctx, votes, key_file, needs_trust)
-    return await _with_news(ctx, counted, registered, began)
+            ctx.keyring.forget()  # a backup from before the log existed was restored
+    async with registration_notes.votes_log_ready(ctx) as first_use_notes:
+        counted, registered = await _append_votes(ctx, votes, key_file, needs_trust)
+    return await _add_registration_notes(ctx, counted, registered, first_use_notes)
 
 
-async def _ordered(
+async def _append_votes(
     ctx: Context, votes: Sequence[NewVote], key_file: str | None, needs_trust: bool
 ) -> tuple[list[CountedVote], list[Signed]]:
-    """The votes in the log, and the agents that they registered as untrusted."""
+    """Append the votes to the log. Return them, and the events that registered new agents as untrusted."""
     key = None if key_file is None else await asyncio.to_thread(key_from_file, key_file, votes[0].agent)
     ballots = [ballot_of(vote) for vote in votes]
-    at, made = ctx.now(), [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes]
+    at, ids_and_salts = (
+        ctx.now(),
+        [(vote.vote_id or ctx.new_id(), ctx.new_salt() if vote.reason else b"") for vote in votes],
+    )
     names = name_voters(ctx, votes, ballots, key)
     stand_ins = await persons.find_stand_ins(ctx, names, ballots, key)
     names = [stand_ins.get(name, name) if ballot is None else name for name, ballot in zip(names, ballots, strict=True)]
-    own = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
-    held = await keys_for(ctx, own, key)
+    local_voters = [name for name, ballot in zip(names, ballots, strict=True) if ballot is None]
+    signing_keys = await keys_for(ctx, local_voters, key)
     promotion = None
-    if (needs_trust or persons.is_by_hand(ctx)) and ctx.caller.actor in own and any(vote.vote for vote in votes):
+    if (
+        (needs_trust or persons.is_by_hand(ctx))
+        and ctx.caller.actor in local_voters
+        and any(vote.vote for vote in votes)
+    ):
         promotion = await persons.plan_promotion(ctx, required=needs_trust)
-    kept: list[DecidedVote] = []
+    decided_votes: list[DecidedVote] = []
     leaves: list[bytes] = []
     registered: list[Signed] = []
 
     def decide(tx: Tx) -> Proposal[list[CountedVote]]:
         log = logs.require_log(tx)
         if not persons.is_person(ctx):
-            persons.refuse_person_names(tx, log, set(own))
-        deciding = VoteChecker(tx, log, at, held, ctx.reach)
+            persons.refuse_person_names(tx, log, set(local_voters))
+        checker = VoteChecker(tx, log, at, signing_keys, ctx.reach)
         decided = []
-        for number, given in enumerate(zip(votes, names, ballots, made, strict=True)):
+        for number, item in enumerate(zip(votes, names, ballots, ids_and_salts, strict=True)):
             with name_item_in_errors(number, len(votes)):
-                vote, name, ballot, fresh = given
-                decided.append(deciding.vote(vote, name, ballot, *fresh))
+                vote, name, ballot, fresh = item
+                decided.append(checker.vote(vote, name, ballot, *fresh))
         trust, notes = ([], []) if promotion is None else promotion.decide(tx, log, at)
-        notes += [f"{person} is a person, so this vote counts as {name}'s" for person, name in stand_ins.items()]
+        notes += [
+            f"{person} is a person, so this vote is counted under the name {name}" for person, name in stand_ins.items()
+        ]
         promoted = {getattr(one.event, "agent", None) for one in trust}
-        kept[:] = decided
-        registered[:] = [one for one in deciding.registered if getattr(one.event, "agent", None) not in promoted]
-        told = (*deciding.registered, *trust, *(vote.signed for vote in decided))
+        decided_votes[:] = decided
+        registered[:] = [one for one in checker.registered if getattr(one.event, "agent", None) not in promoted]
+        signed_events = (*checker.registered, *trust, *(vote.signed for vote in decided))
         loose = tuple(vote.signed.event.id for vote, ballot in zip(decided, ballots, strict=True) if ballot is None)
-        command = EventsOrdered(at=at, events=told, loose=loose)
+        command = EventsOrdered(at=at, events=signed_events, loose=loose)
 
-        def answer(tx: Tx, applied: list[Applied]) -> list[CountedVote]:
-            done = applied[-len(decided) :]
-            leaves[:] = [one.data for one in done]
-            first, *others = _answers(tx, log, decided, done)
+        def build_response(tx: Tx, applied: list[Applied]) -> list[CountedVote]:
+            vote_entries = applied[-len(decided) :]
+            leaves[:] = [one.data for one in vote_entries]
+            first, *others = _build_responses(tx, log, decided, vote_entries)
             return [msgspec.structs.replace(first, notes=[*notes, *first.notes]) if notes else first, *others]
 
-        return Proposal(command, answer)
+        return Proposal(command, build_response)
 
     try:
-        counted = await _commit(ctx, decide, kept)
+        counted = await _commit(ctx, decide, decided_votes)
     except KeyNotValid:
-        # Another process may have rotated the key that was read before, or a crash left its rotation half done.
+        # Another process may have rotated the cached key, or a crash may have interrupted its rotation.
         ctx.keyring.forget()
         log = await ctx.database.read(logs.require_log)
-        for name in dict.fromkeys(own):
+        for name in dict.fromkeys(local_voters):
             await key_rotation.recover(ctx, log, name)
-        held = await keys_for(ctx, own, key)
-        with key_rotation.no_other_key(own):
-            counted = await _commit(ctx, decide, kept)
-    return [await _promised(ctx, *vote) for vote in zip(counted, kept, leaves, strict=True)], registered
+        signing_keys = await keys_for(ctx, local_voters, key)
+        with key_rotation.no_other_key(local_voters):
+            counted = await _commit(ctx, decide, decided_votes)
+    return [await _add_promise(ctx, *vote) for vote in zip(counted, decided_votes, leaves, strict=True)], registered
 
 
 async def _commit(
@@ -255,14 +271,14 @@ async def _commit(
         return await ctx.journal.commit_events(decide)
     except OutcomeUnknown as error:
         which = f" ({decided[0].signed.event.id})" if len(decided) == 1 else " for each vote"
-        error.hint = f"outcome unknown: retry with the same vote_id{which}, at any member"
+        error.hint = f"the outcome is unknown: retry on any member with the same vote_id{which}"
         raise
 
 
 def name_voters(
     ctx: Context, votes: Sequence[NewVote], ballots: Sequence[Signed | None], key: EventSigner | None
 ) -> list[str]:
-    """Who casts each of the votes. Raises Forbidden where a caller that is one agent would vote as another."""
+    """Return the agent of each vote. Raises Forbidden if a caller that is bound to one agent votes as another."""
     names = []
     for number, (vote, ballot) in enumerate(zip(votes, ballots, strict=True)):
         signed = ballot.event.agent if ballot is not None and isinstance(ballot.event, Ballot) else None
@@ -272,44 +288,55 @@ def name_voters(
     return names
 
 
-async def _with_news(
-    ctx: Context, counted: list[CountedVote], registered: list[Signed], began: list[str]
+async def _add_registration_notes(
+    ctx: Context, counted: list[CountedVote], registered: list[Signed], first_use_notes: list[str]
 ) -> list[CountedVote]:
-    """The answers, the first with what is to say of a log that began, and that of each new agent with a note."""
-    if not began and not registered:
+    """Add the first-use notes to the first vote, and each registration note to that agent's first vote."""
+    if not first_use_notes and not registered:
         return counted
-    told = await ctx.database.read(lambda tx: registration_notes.registration_notes(ctx, tx, registered))
-    answers = []
+    notes_by_agent = await ctx.database.read(lambda tx: registration_notes.registration_notes(ctx, tx, registered))
+    responses = []
     for vote in counted:
-        notes = [*began, *(note for note in (told.pop(vote.agent, None),) if note is not None), *vote.notes]
-        answers.append(msgspec.structs.replace(vote, notes=notes))
-        began = []
-    return answers
+        notes = [
+            *first_use_notes,
+            *(note for note in (notes_by_agent.pop(vote.agent, None),) if note is not None),
+            *vote.notes,
+        ]
+        responses.append(msgspec.structs.replace(vote, notes=notes))
+        first_use_notes = []
+    return responses
 
 
-def _answers(tx: Tx, log: Log, decided: list[DecidedVote], applied: list[Applied]) -> list[CountedVote]:
-    answers = []
-    for vote, done in zip(decided, applied, strict=True):
+def _build_responses(tx: Tx, log: Log, decided: list[DecidedVote], applied: list[Applied]) -> list[CountedVote]:
+    responses = []
+    for vote, entry in zip(decided, applied, strict=True):
         event = vote.signed.event
         assert isinstance(event, Ballot)
-        if vote.reason is not None and vote.salt is not None and not done.repeated:
+        if vote.reason is not None and vote.salt is not None and not entry.repeated:
             keep_reason(tx, event.id, event.fact, vote.salt, vote.reason)
-        answers.append(_answer(tx, log, vote, event, done))
-    return answers
+        responses.append(_build_response(tx, log, vote, event, entry))
+    return responses
 
 
-def _answer(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, done: Applied) -> CountedVote:
-    found = standing.standing_of_text(tx, log, vote.on.fact, vote.on.digest)
+def _build_response(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, entry: Applied) -> CountedVote:
+    tally = standing.standing_of_text(tx, log, vote.on.fact, vote.on.digest)
     replaced = False
-    if done.repeated or done.level is None or done.weight_e6 is None:
-        held = standing.vote_of_agent(tx, log, event.fact, bytes.fromhex(event.fact_digest), event.agent)
-        if held is None:
-            raise Corrupt(f"the vote {event.id} is in the log and in no tally", logs.EDITED)
-        level, weighed, replaced = held.level, (held.weight, held.contribution, held.why_zero), held.entry != done.idx
+    if entry.repeated or entry.level is None or entry.weight_e6 is None:
+        current = standing.vote_of_agent(tx, log, event.fact, bytes.fromhex(event.fact_digest), event.agent)
+        if current is None:
+            raise Corrupt(f"the vote {event.id} is in the log but missing from the tally", logs.EDITED)
+        level, weighed, replaced = (
+            current.level,
+            (current.weight, current.contribution, current.why_zero),
+            current.entry != entry.idx,
+        )
     else:
-        level, weighed = done.level, standing.vote_contribution(log, event.vote, done.weight_e6, done.level, found.sums)
+        level, weighed = (
+            entry.level,
+            standing.vote_contribution(log, event.vote, entry.weight_e6, entry.level, tally.sums),
+        )
     return CountedVote(
-        **as_fields(vote.on, found),
+        **as_fields(vote.on, tally),
         agent=event.agent,
         level=level,
         vote=event.vote,
@@ -318,58 +345,60 @@ def _answer(tx: Tx, log: Log, vote: DecidedVote, event: Ballot, done: Applied) -
         why_zero=weighed[2],
         custody=vote.custody,
         vote_id=event.id,
-        entry=done.idx,
-        hash=done.hash.hex(),
-        at=done.ts,
+        entry=entry.idx,
+        hash=entry.hash.hex(),
+        at=entry.ts,
         origin=log.origin,
-        repeated=done.repeated,
+        repeated=entry.repeated,
         promise=None,
-        notes=_notes(event, vote, replaced=replaced),
+        notes=_build_notes(event, vote, replaced=replaced),
     )
 
 
-def _notes(event: Ballot, vote: DecidedVote, *, replaced: bool) -> list[str]:
+def _build_notes(event: Ballot, vote: DecidedVote, *, replaced: bool) -> list[str]:
     notes = []
     if event.vote < 0 and event.reason_digest is None and not replaced:
         notes.append(_ASK_FOR_REASON)
     if event.agent == event.author:
         notes.append(_OWN_FACT)
     if event.fact_digest != vote.on.digest.hex():
-        notes.append("that vote was on an earlier revision; the score is that of the newest")
+        notes.append("that vote was on an earlier revision; the score is for the newest revision")
     if replaced:
-        notes.append(f"agent {event.agent} has voted anew since")
+        notes.append(f"agent {event.agent} has voted again since")
     return notes
 
 
-async def _promised(ctx: Context, counted: CountedVote, decided: DecidedVote, leaf: bytes) -> CountedVote:
-    """The answer to a vote that its agent signed, with the log's promise; the agent's own file keeps both.
+async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote, leaf: bytes) -> CountedVote:
+    """Add the log's promise to a vote that its agent signed, and save both in the agent's receipt file.
 
-    Where the server signed, nobody else holds a receipt.
+    A vote that the server signed gets no promise, because no other party would hold the receipt.
     """
     if decided.custody == "server":
         return counted
-    word = promise.sign(counted.origin, counted.entry, bytes.fromhex(counted.hash), ctx.node_key.signer(counted.origin))
-    counted = msgspec.structs.replace(counted, promise=word)
+    signed_promise = promise.sign(
+        counted.origin, counted.entry, bytes.fromhex(counted.hash), ctx.node_key.signer(counted.origin)
+    )
+    counted = msgspec.structs.replace(counted, promise=signed_promise)
     if decided.signer is None:
         return counted
     salt, reason = decided.salt, decided.reason
     if counted.repeated:
-        # What the log has of the first time, whose salt and time are others than those made now.
+        # Use the stored salt and reason of the original vote. This request generated a different salt.
         salt, reason = await ctx.database.read(lambda tx: kept_reason(tx, counted.vote_id))
-    receipt = AgentReceipt.of_leaf(leaf, promise=word).explained(reason, salt)
-    place = agent_keys.receipts_path(ctx.settings.home, counted.origin, counted.agent)
+    receipt = AgentReceipt.of_leaf(leaf, promise=signed_promise).explained(reason, salt)
+    path = agent_keys.receipts_path(ctx.settings.home, counted.origin, counted.agent)
     try:
-        await asyncio.to_thread(keep_receipt, place, receipt, again=counted.repeated)
+        await asyncio.to_thread(keep_receipt, path, receipt, again=counted.repeated)
         if reason is not None and (await ctx.database.read(lambda tx: kept_reason(tx, counted.vote_id)))[1] is None:
-            await asyncio.to_thread(receipt_file.drop_reasons, place, counted.fact)  # the fact was forgotten just now
+            await asyncio.to_thread(receipt_file.drop_reasons, path, counted.fact)  # the fact was forgotten just now
     except CortexError as error:
-        # The vote is in the ledger: that its receipt could not be kept is for the agent to know, and no failure of it.
-        note = f"the receipt could not be kept: {error.message}"
+        # The vote is already in the log, so a failure to save the receipt is only a note.
+        note = f"the receipt could not be saved: {error.message}"
         counted = msgspec.structs.replace(counted, notes=[*counted.notes, note])
     return counted
 
 
-def keep_receipt(place: Path, receipt: AgentReceipt, *, again: bool) -> None:
-    """Add a receipt to the agent's own; for a vote that is told again only where the first time left none."""
-    if not again or reader.lacks_ballot(place, receipt.id, receipt.idx, receipt.leaf):
-        receipt_file.append(place, receipt)
+def keep_receipt(path: Path, receipt: AgentReceipt, *, again: bool) -> None:
+    """Append a receipt to the agent's file. For a repeated vote (`again`), do so only if the file lacks it."""
+    if not again or reader.lacks_ballot(path, receipt.id, receipt.idx, receipt.leaf):
+        receipt_file.append(path, receipt)

@@ -1,4 +1,4 @@
-"""Vouching for the agents of the clients that a person has connected with `cortex install`."""
+"""Trust for the agents of the clients that a person has connected with `cortex install`."""
 
 import asyncio
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ from cortex.votes import log as logs
 from cortex.votes.events import TrustSet
 from cortex.votes.keys.keyring import sign
 
-# The reason of a vote that a store led to begins with this.
+# The prefix of the reason of a vote that was cast automatically after a store.
 AUTOMATIC = "automatic: "
 
 _UNVOUCHED_CONFIRMATIONS = (
@@ -33,9 +33,9 @@ _UNVOUCHED_CONFIRMATIONS = (
 
 
 async def list_waiting_clients(ctx: Context) -> list[str]:
-    """The clients that were installed here while the admin key could not be used, and are still untrusted.
+    """Return the clients that were installed while the admin key was unusable, and are still untrusted.
 
-    Anybody can vote under a client's name, so only those count whose own signing key is on this machine.
+    Anyone can vote under a client's name, so a client counts only if its own signing key is on this machine.
     """
     names = [machine.name_agent_here(client) for client in KNOWN_CLIENTS]
     log, waiting = await ctx.database.read(lambda tx: (logs.state(tx), _select_waiting(tx, names)))
@@ -46,7 +46,7 @@ async def list_waiting_clients(ctx: Context) -> list[str]:
 
 
 async def vouch_for_clients(ctx: Context, names: Sequence[str]) -> list[str]:
-    """Make untrusted agents standard, unless the admin lowered them. Returns those that were raised.
+    """Raise untrusted agents to standard, unless the admin lowered them. Return the names that were raised.
 
     A vote keeps the weight that it was cast with, so their automatic votes are cast again. Raises Locked or Forbidden
     if the admin key is needed and cannot be used.
@@ -79,6 +79,6 @@ async def _repeat_confirmations(ctx: Context, name: str) -> None:
 
 
 def act_as(ctx: Context, agent: str) -> Context:
-    """The context in which Cortex casts an automatic vote for an agent. The caller's projects still limit it."""
+    """Return the context in which Cortex votes automatically for an agent. The caller's project access still applies."""
     grant = replace(ctx.caller.grant, agent=None, taken=frozenset())
     return replace(ctx, caller=replace(ctx.caller, actor=agent, claimed=False, for_model=True, grant=grant))

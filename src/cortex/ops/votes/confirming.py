@@ -1,6 +1,6 @@
-"""Votes from stores: an agent that states a known fact without having been shown it confirms that fact.
+"""Automatic votes: an agent that stores a known fact without having been shown it confirms that fact.
 
-A wrong vote is worse than a missing one, so every doubt ends in no vote.
+A wrong vote is worse than a missing one, so no vote is cast in case of doubt.
 """
 
 import asyncio
@@ -44,13 +44,16 @@ _HAS_OWN_KEY = "SELECT 1 FROM vote_key WHERE agent = ? AND custody = 'agent' AND
 
 
 async def confirm_known(ctx: Context, stored: StoredFact) -> StoredFact:
-    """The answer to an agent's store, after the votes that it leads to. The fact is stored, so a failure is a note."""
+    """Cast the automatic votes that a store leads to, and return the updated result.
+
+    The fact is already stored, so a failure only adds a note.
+    """
     if ctx.settings.is_private_file or not _is_statement(stored):
         return stored
     try:
         return await _confirm(ctx, stored)
     except CortexError as error:
-        return _add_note(stored, f"It repeats a known fact, but the vote for that failed ({error.kind}).")
+        return _add_note(stored, f"It repeats a known fact, but the confirming vote failed ({error.kind}).")
 
 
 async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
@@ -65,12 +68,12 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
     # A person's fact with a source may come from a file that the agent's client loads by itself.
     if name_client(author) == name_client(agent) or (target.source is not None and not is_by_agent):
         return stored
-    decided = await _list_decided(ctx, same, target)
+    decided = await _list_clients_that_voted(ctx, same, target)
     if name_client(agent) in decided:
         return stored
     counted = await _vote(ctx, target, "stored the same fact without having been shown it")
     note = f"{CONFIRMS_NOTE} {'it' if target.id == stored.id else f'[{short(target.id)}]'} independently: +1."
-    # Only the first wording is surely its author's own: a later one may be an echo.
+    # Only the first wording is certainly its author's own. A later one may merely repeat what its author read.
     if is_by_agent and target is same[0] and name_client(author) not in decided:
         try:
             if await _may_sign_for(ctx, author, has_api_key=has_api_key):
@@ -84,7 +87,7 @@ async def _confirm(ctx: Context, stored: StoredFact) -> StoredFact:
 
 
 async def _find_unseen_wordings(ctx: Context, stored: StoredFact) -> list[Fact]:
-    """The earlier facts that say the same, the oldest first. Empty if the caller may have seen any wording."""
+    """Return the earlier facts that say the same, oldest first, or none if the caller may have seen any of them."""
     same = await _select_same(ctx, stored, _list_candidates(stored))
     if stored.duplicate:
         same.append(stored)
@@ -95,8 +98,8 @@ async def _find_unseen_wordings(ctx: Context, stored: StoredFact) -> list[Fact]:
     return sorted(same, key=date_order)
 
 
-async def _list_decided(ctx: Context, same: Sequence[Fact], target: Fact) -> set[str]:
-    """The clients, on any machine, that voted on the target, or voted against another wording or withdrew from it."""
+async def _list_clients_that_voted(ctx: Context, same: Sequence[Fact], target: Fact) -> set[str]:
+    """Return the clients, on any machine, that voted on the target, or voted -1 or 0 on another wording."""
     return {
         name_client(voter)
         for fact in same
@@ -115,18 +118,18 @@ def _add_note(stored: StoredFact, note: str) -> StoredFact:
 
 
 def _is_statement(fact: Fact) -> bool:
-    """Whether a fact is neither an event, nor a section of an imported document, nor captured by a hook."""
+    """Check whether a fact is a statement, rather than an event, a document section or text captured by a hook."""
     is_event = fact.thread is not None or fact.type == kept_sessions.TYPE
     is_captured = captured.RULE_TAG in fact.tags or captured.ORIGIN_KEY in (fact.meta or ())
     return not (is_event or is_captured or ranks.is_unconfirmed(fact) or ranks.find_document(fact))
 
 
 def _list_candidates(stored: StoredFact) -> list[str]:
-    """The ids of the neighbours that may say the same. Most stores have none, and so read nothing more."""
+    """Return the ids of similar facts that may say the same. Most stores have none, and need no further reads."""
     new, has_cosines = Wording(stored.content), stored.compared_by == "meaning"
     different = set()
     for fact in stored.nearest:
-        if not fact.content.endswith("…"):  # otherwise the answer has only its beginning
+        if not fact.content.endswith("…"):  # otherwise the result has only an excerpt
             old = Wording(fact.content)
             if new.numbers != old.numbers or not _is_same(new, old, 1.0 if has_cosines else None, are_preferences=True):
                 different.add(fact.id)
@@ -134,12 +137,12 @@ def _list_candidates(stored: StoredFact) -> list[str]:
 
 
 async def _select_same(ctx: Context, stored: StoredFact, fact_ids: Collection[str]) -> list[Fact]:
-    """Those of the facts that are current and surely say what `stored` says."""
+    """Return the current facts among `fact_ids` that certainly say the same as `stored`."""
     if not fact_ids:
         return []
     others = await ctx.database.read(lambda tx: _read_comparable(tx, stored, fact_ids, ctx.now()))
     new, embedder = Wording(stored.content), ctx.semantic_index.embedder
-    # Only the English model's cosines tell paraphrases.
+    # Only the English model's cosine similarity detects paraphrases reliably.
     has_cosines = stored.compared_by == "meaning" and embedder.name == model_files.ENGLISH.version
     same = []
     for fact in others:
@@ -157,12 +160,12 @@ def _is_same(new: Wording, old: Wording, cosine: float | None, *, are_preference
 
 
 def _is_narrower(new: Wording, old: Wording) -> bool:
-    """Whether `new` may claim less than `old`: "Deploys to production need approval" says nothing of others."""
+    """Check whether `new` may claim less than `old`, as "deploys to production" is narrower than "deploys"."""
     return new.terms > old.terms or ("only" in new.words) != ("only" in old.words)
 
 
 def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now: str) -> list[Fact]:
-    """The current facts among these that are about the same project, key and time as `stored`."""
+    """Return the current facts among `fact_ids` whose project, fact key and validity are compatible with `stored`."""
     now = effective_now(tx, now)
     if len(stored.content) > wording.COMPARED_CHARS or stored.valid_from > now:
         return []
@@ -181,23 +184,23 @@ def _read_comparable(tx: Tx, stored: StoredFact, fact_ids: Collection[str], now:
 
 
 async def _list_wordings(ctx: Context, stored: StoredFact, same: Sequence[Fact]) -> set[str] | None:
-    """The ids of all earlier wordings of a statement, also private ones. None if there are too many to tell."""
+    """Return the ids of all earlier wordings of a statement, including private ones, or None if there are too many."""
     known = {stored.id, *(fact.id for fact in same)}
-    found = await ctx.database.read(lambda tx: list_wording_ids(tx, known))
+    wording_ids = await ctx.database.read(lambda tx: list_wording_ids(tx, known))
     if ctx.caller.grant.key is None and ctx.private.exists():
         private = await ctx.private.open(ctx)
-        found |= await private.database.read(lambda tx: list_wording_ids(tx, known | found))
-    return None if len(found) >= WORDINGS_MAX else (found - {stored.id}) | {fact.id for fact in same}
+        wording_ids |= await private.database.read(lambda tx: list_wording_ids(tx, known | wording_ids))
+    return None if len(wording_ids) >= WORDINGS_MAX else (wording_ids - {stored.id}) | {fact.id for fact in same}
 
 
 def _is_independent(ctx: Context, wordings: set[str]) -> bool:
-    """Whether the caller surely has seen none of the wordings."""
+    """Check whether it is certain that the caller has seen none of the wordings."""
     settings, agent = ctx.settings, ctx.caller.actor
     return shown.can_tell(settings, agent, ctx.caller.grant.key) and not shown.list_shown(settings, agent, wordings)
 
 
 def _find_author(tx: Tx, fact: Fact) -> tuple[str, bool]:
-    """Who wrote a fact's text, and whether they did so with an API key."""
+    """Return the author of a fact's text, and whether the author used an API key."""
     row: Any = tx.execute(_FIRST_WRITTEN, (fact.id, fact.content)).fetchone()
     if row is None:
         raise NotFound(f"fact {fact.id} was forgotten just now")
@@ -205,13 +208,13 @@ def _find_author(tx: Tx, fact: Fact) -> tuple[str, bool]:
 
 
 async def _is_persons_name(ctx: Context, name: str) -> bool:
-    """Whether a person has voted under this name, or will: the user's login name is their default."""
+    """Check whether a person has voted under this name, or it is the login name that a person would vote under."""
     is_login = name.lower() == machine.user_name().lower()
     return is_login or await ctx.database.read(lambda tx: persons.is_person_name(tx, name))
 
 
 async def _is_agent(ctx: Context, author: str, fact: Fact) -> bool:
-    """Whether an author is an installed client, or used the fact through MCP tools. Any other may be a person."""
+    """Check whether an author is an installed client, or used the fact through MCP. Any other may be a person."""
     if is_client_agent(author):
         return True
     if await _is_persons_name(ctx, author):
@@ -220,14 +223,14 @@ async def _is_agent(ctx: Context, author: str, fact: Fact) -> bool:
 
 
 async def _may_sign_for(ctx: Context, author: str, *, has_api_key: bool) -> bool:
-    """Whether Cortex keeps the author's signing key, or made it when it installed the author's client here."""
+    """Check whether Cortex holds the author's signing key, or created it when installing the author's client."""
 
     def read(tx: Tx) -> tuple[str | None, str | None, bool]:
         log = logs.state(tx)
         has_own_key = tx.execute(_HAS_OWN_KEY, (author,)).fetchone() is not None
         return None if log is None else log.origin, persons.read_level(tx, author), has_own_key
 
-    # The caller of an API key may have borrowed the name of a client here.
+    # A caller with an API key may have used the name of a local client.
     is_installed_here = is_client_agent(author) and not has_api_key
     if ballots.find_hub_loop(ctx) is not None:
         return is_installed_here

@@ -1,4 +1,4 @@
-"""Operations that write the votes log to a file for an outsider, and list what was written."""
+"""Operations that export the votes log for a third party, and list past exports."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -22,9 +22,10 @@ from cortex.votes import log as logs
 
 
 class ExportedVotes(Struct, frozen=True, kw_only=True):
-    """What was exported. `digest` is SHA-256 of the file (of a folder: leaves.jsonl with checkpoints.jsonl behind it).
+    """The result of an export.
 
-    `trust` are the lines that a verifier's trust file needs; hand them over another way.
+    `digest` is the SHA-256 of the file, or for a folder, of leaves.jsonl followed by checkpoints.jsonl. `trust` has the
+    lines for the verifier's trust file. Send them separately from the export.
     """
 
     path: str
@@ -40,15 +41,17 @@ class ExportedVotes(Struct, frozen=True, kw_only=True):
 
 
 class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
-    """Export the votes log for an outsider."""
+    """Export the votes log for a third party."""
 
     path: (
         Annotated[fields.NewPath, Meta(description="A new folder, .zip, .json or .csv. Default: votes.json.")] | None
     ) = None
-    format: Annotated[bundles.Format, Meta(description="By the path's ending unless given.")] | None = None
+    format: (
+        Annotated[bundles.Format, Meta(description="Export format (default: from the path's extension).")] | None
+    ) = None
 
     def __post_init__(self) -> None:
-        # Settled here, so that a node knows the file that it is to answer with.
+        # Set the default here, so that a server knows which file to send back.
         if self.path is None:
             structs.force_setattr(
                 self, "path", "votes" if self.format == "directory" else f"votes.{self.format or 'json'}"
@@ -68,36 +71,37 @@ class ExportVotes(Request[ExportedVotes], frozen=True, kw_only=True):
     heavy=True,
 )
 async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
-    """Write the votes log's entries and checkpoints for an outsider, and note that in the file. No reason is in it.
+    """Export the votes log for a third party to verify.
 
-    `verifier` is the one file of plain Python that checks it anywhere, without Cortex.
+    The export has entries and checkpoints, but no reasons, and is recorded in the database. `verifier` is a single
+    Python file that checks it without Cortex.
     """
-    assert request.path is not None, "the request gives itself a path"
+    assert request.path is not None, "the request sets a default path"
     target, at = fields.path_of(request.path), ctx.now()
     form = request.format or bundles.format_of(target)
     files.refuse_existing(target)
 
     def begin(tx: Tx) -> int:
         note = checkpoint_signing.shown_checkpoint(tx, logs.require_log(tx), ctx.node_key)
-        place = ctx.called.get(str(target), str(target.absolute()))
-        return _begin_export(tx, checkpoint.parse(note)[0], (at, ctx.caller.actor, place, form))
+        recorded_path = ctx.called.get(str(target), str(target.absolute()))
+        return _begin_export(tx, checkpoint.parse(note)[0], (at, ctx.caller.actor, recorded_path, form))
 
-    # Before there is a file: what a crash leaves behind is listed too.
+    # Record the export before writing it, so that a file left by a crash is listed too.
     number = await ctx.database.write(begin)
-    made: list[Path] = []
+    written: list[Path] = []
 
     def write(tx: Tx) -> ExportedVotes:
         log = logs.require_log(tx)
-        found = export.build_bundle(tx, log, ctx.progress)
-        bundles.write(found, target, form)
-        made.append(target)
-        head, _ = checkpoint.parse(found.notes[-1])
+        bundle = export.build_bundle(tx, log, ctx.progress)
+        bundles.write(bundle, target, form)
+        written.append(target)
+        head, _ = checkpoint.parse(bundle.notes[-1])
         return ExportedVotes(
             path=str(target.absolute()),
             format=form,
             entries=head.size,
             unsigned=max(0, log.size - head.size),
-            checkpoints=len(found.notes),
+            checkpoints=len(bundle.notes),
             origin=log.origin,
             root=head.root.hex(),
             digest=bundles.digest(target, form).hex(),
@@ -108,8 +112,8 @@ async def export_votes(ctx: Context, request: ExportVotes) -> ExportedVotes:
     try:
         exported = await ctx.database.read(write)
     except CortexError:
-        if not made:
-            with suppress(CortexError):  # then it stays listed as not finished
+        if not written:
+            with suppress(CortexError):  # on failure, the export stays listed as unfinished
                 await ctx.database.write(lambda tx: tx.execute(_DROP_EXPORT, (number,)))
         raise
     await ctx.database.write(lambda tx: _finish_export(tx, number, exported))
@@ -120,7 +124,7 @@ _DROP_EXPORT = "DELETE FROM vote_audit_exports WHERE id = ?"
 
 
 def _begin_export(tx: Tx, head: Checkpoint, about: tuple[str, str, str, str]) -> int:
-    """Note an export that is about to be made, `about` whom and what: without a digest. Returns its number."""
+    """Record an export without its digest, and return its id. `about` is its time, actor, path and format."""
     tx.execute(
         "INSERT INTO vote_audit_exports (created_at, actor, path, format, size, root_hash, digest)"
         " VALUES (?, ?, ?, ?, ?, ?, x'')",
@@ -129,17 +133,17 @@ def _begin_export(tx: Tx, head: Checkpoint, about: tuple[str, str, str, str]) ->
     return tx.last_insert_rowid()
 
 
-def _finish_export(tx: Tx, number: int, made: ExportedVotes) -> None:
+def _finish_export(tx: Tx, number: int, exported: ExportedVotes) -> None:
     tx.execute(
         "UPDATE vote_audit_exports SET size = ?, root_hash = ?, digest = ? WHERE id = ?",
-        (made.entries, bytes.fromhex(made.root), bytes.fromhex(made.digest), number),
+        (exported.entries, bytes.fromhex(exported.root), bytes.fromhex(exported.digest), number),
     )
 
 
 class AuditExport(Struct, frozen=True, kw_only=True):
-    """An export that was made: who made it, where to, of which state, and SHA-256 of what was written.
+    """A recorded export: its actor, path, the log's size and root, and the SHA-256 of the output.
 
-    Without a `digest` it was not finished: there may be a file, or none.
+    An export without a `digest` did not finish, and its file may or may not exist.
     """
 
     id: int
@@ -153,7 +157,7 @@ class AuditExport(Struct, frozen=True, kw_only=True):
 
 
 class VoteExports(Struct, frozen=True, kw_only=True):
-    """Exports of the votes log that were made from this file, the newest first."""
+    """The exports of this database's votes log, newest first."""
 
     exports: list[AuditExport]
     more: int
@@ -175,7 +179,7 @@ class ListVoteExports(Request[VoteExports], frozen=True, kw_only=True):
     scope="admin",
 )
 async def list_exports(ctx: Context, request: ListVoteExports) -> VoteExports:
-    """Which exports of the votes log were made from this file, with the hash that each had."""
+    """List past exports of the votes log, with their digests."""
 
     def run(tx: Tx) -> VoteExports:
         rows = tx.execute(
@@ -184,8 +188,8 @@ async def list_exports(ctx: Context, request: ListVoteExports) -> VoteExports:
             (request.limit,),
         )
         names = ("id", "at", "actor", "path", "format", "entries", "root", "digest")
-        found: list[Any] = [dict(zip(names, row, strict=True)) for row in rows]
+        records: list[Any] = [dict(zip(names, row, strict=True)) for row in rows]
         count = integer(tx, "SELECT count(*) FROM vote_audit_exports")
-        return VoteExports(exports=[AuditExport(**row) for row in found], more=count - len(found))
+        return VoteExports(exports=[AuditExport(**row) for row in records], more=count - len(records))
 
     return await ctx.database.read(run)

@@ -1,4 +1,4 @@
-"""The votes on a fact, as they are read and shown: score, verdict, and what each vote adds."""
+"""The operation that shows a fact's score, its verdict, and the contribution of each vote."""
 
 from typing import Annotated, Any
 
@@ -18,7 +18,7 @@ from cortex.votes import standing
 
 
 class ShownVote(Struct, frozen=True, kw_only=True):
-    """What one agent holds of a fact, and what that adds to the sum; `why_zero` says why it adds nothing."""
+    """One agent's current vote on a fact, and its contribution to the sum. `why_zero` explains a weight of 0."""
 
     agent: str
     level: str
@@ -34,11 +34,11 @@ class ShownVote(Struct, frozen=True, kw_only=True):
 
 
 class FactVotes(Tally, frozen=True, kw_only=True):
-    """Where a fact stands and why: each current vote on its newest revision, and a person's word if there is one."""
+    """A fact's tally, the current votes on its newest revision, and the admin's resolution, if any."""
 
     resolution: AdminResolution | None
     votes: list[ShownVote]
-    more: Annotated[int, Meta(description="Votes beyond those shown.")]
+    more: Annotated[int, Meta(description="Number of votes beyond the limit.")]
     earlier: Annotated[int, Meta(description="Votes on earlier revisions, which do not count for this one.")]
 
 
@@ -46,7 +46,7 @@ class ReadVotes(Request[FactVotes], frozen=True, kw_only=True):
     """Read the votes on a fact."""
 
     id: fields.FactId
-    limit: Annotated[int, Meta(description="How many votes at most.", ge=1, le=limits.PAGE_MAX)] = limits.PAGE_DEFAULT
+    limit: Annotated[int, Meta(description="Maximum number of votes.", ge=1, le=limits.PAGE_MAX)] = limits.PAGE_DEFAULT
     consistency: Consistency = "local"
 
 
@@ -61,20 +61,23 @@ class ReadVotes(Request[FactVotes], frozen=True, kw_only=True):
     confined=True,
 )
 async def read(ctx: Context, request: ReadVotes) -> FactVotes:
-    """Explain where a fact stands: score, verdict, what is missing, and each vote with its weight."""
+    """Show a fact's score, verdict and votes.
+
+    Includes the weight of each vote, and what is still needed for a verdict.
+    """
 
     def run(tx: Tx) -> FactVotes:
-        on = vote_target.find_target(tx, request.id, ctx.reach, retracted=True)
+        target = vote_target.find_target(tx, request.id, ctx.reach, retracted=True)
         log = logs.get_log(tx)
-        votes = [] if log is None else standing.current_votes(tx, log, on.fact, on.digest, request.limit)
+        votes = [] if log is None else standing.current_votes(tx, log, target.fact, target.digest, request.limit)
         counts: Any = tx.execute(
             "SELECT count(*) FILTER (WHERE digest = ?2), count(*) FILTER (WHERE digest <> ?2) FROM vote_current"
             " WHERE fact = ?1",
-            (on.fact, on.digest),
+            (target.fact, target.digest),
         ).fetchone()
         return FactVotes(
-            **tally(tx, log, on),
-            resolution=None if log is None else last_resolution(tx, on.fact, on.digest),
+            **tally(tx, log, target),
+            resolution=None if log is None else last_resolution(tx, target.fact, target.digest),
             votes=[to_shown_vote(tx, vote) for vote in votes],
             more=counts[0] - len(votes),
             earlier=counts[1],
@@ -84,7 +87,7 @@ async def read(ctx: Context, request: ReadVotes) -> FactVotes:
 
 
 def to_shown_vote(tx: Tx, vote: standing.HeldVote) -> ShownVote:
-    """A vote as it is shown, with its reason where that is held here."""
+    """Convert a vote for display, adding its reason if this database has the text."""
     row: Any = tx.execute("SELECT reason FROM vote_reason WHERE event_id = ?", (vote.event_id,)).fetchone()
     return ShownVote(
         agent=vote.agent,

@@ -1,4 +1,4 @@
-"""Reads the existing votes on a fact, so that an operation does not overwrite one."""
+"""A lookup of the existing votes on a fact, so that an operation does not overwrite one."""
 
 from typing import Any
 
@@ -9,21 +9,21 @@ from cortex.ops.context import Context
 from cortex.ops.votes import ballots, fact_votes
 from cortex.ops.votes.fact_votes import ReadVotes
 
-_HELD = "SELECT agent, vote FROM vote_current WHERE fact = ? AND digest = ?"
+_CURRENT_VOTES = "SELECT agent, vote FROM vote_current WHERE fact = ? AND digest = ?"
 
 
 async def read_held_votes(ctx: Context, fact_id: str) -> dict[str, int]:
-    """The votes on a fact's newest revision by agent, with 0 for a withdrawn one.
+    """Return the votes on a fact's newest revision by agent, with 0 for a withdrawn one.
 
-    A device asks its hub, and raises Unavailable if that does not answer.
+    A device asks its hub, and raises Unavailable if the hub is unreachable.
     """
     if (hub := ballots.find_hub_loop(ctx)) is not None:
-        answer: Any = await hub.run_operation(ctx, fact_votes.read, ReadVotes(id=fact_id, limit=limits.PAGE_MAX))
-        return {vote.agent: vote.vote for vote in answer.votes}
+        response: Any = await hub.run_operation(ctx, fact_votes.read, ReadVotes(id=fact_id, limit=limits.PAGE_MAX))
+        return {vote.agent: vote.vote for vote in response.votes}
 
     def read(tx: Tx) -> dict[str, int]:
-        on = vote_target.find_target(tx, fact_id, ctx.reach, retracted=True)
-        rows: Any = tx.execute(_HELD, (on.fact, on.digest))
+        target = vote_target.find_target(tx, fact_id, ctx.reach, retracted=True)
+        rows: Any = tx.execute(_CURRENT_VOTES, (target.fact, target.digest))
         return dict(rows)
 
     return await ctx.database.read(read)

@@ -1,4 +1,4 @@
-"""Operations that show what the votes log holds: the history of a fact, and proofs."""
+"""Operations that read the votes log: the voting history of a fact, and proofs of votes."""
 
 import asyncio
 import json
@@ -29,9 +29,9 @@ ENTRY_DIGITS_MAX = 16
 
 
 class VoteLogEntry(Struct, frozen=True, kw_only=True):
-    """A vote on a fact, or (`truth`) a person's word about it: 1 true, -1 false, 0 open again.
+    """A vote on a fact, or an admin's resolution (`truth`: 1 true, -1 false, 0 reopened).
 
-    `revision` is the one that it was on; null where the fact was forgotten.
+    `revision` is the revision that it applied to, or null if the fact was forgotten.
     """
 
     entry: int
@@ -50,7 +50,7 @@ class VoteLogEntry(Struct, frozen=True, kw_only=True):
 
 
 class VoteHistory(Struct, frozen=True, kw_only=True):
-    """What the votes log says of a fact, oldest first; `next` leads to more."""
+    """A fact's entries in the votes log, oldest first. `next` is the cursor for the next page."""
 
     fact: str
     entries: list[VoteLogEntry]
@@ -58,7 +58,7 @@ class VoteHistory(Struct, frozen=True, kw_only=True):
 
 
 class ReadVoteHistory(Request[VoteHistory], frozen=True, kw_only=True):
-    """Read what the votes log says of a fact."""
+    """Read a fact's entries in the votes log."""
 
     fact: fields.FactId
     limit: fields.Limit = limits.PAGE_DEFAULT
@@ -66,16 +66,15 @@ class ReadVoteHistory(Request[VoteHistory], frozen=True, kw_only=True):
     consistency: Consistency = "local"
 
     def check(self) -> None:
-        """Raise Invalid for a cursor that is none."""
-        _after(self.cursor)
+        _parse_cursor(self.cursor)
 
 
-def _after(cursor: str | None) -> int:
-    """The row after which a page begins."""
+def _parse_cursor(cursor: str | None) -> int:
+    """Return the id of the row after which a page starts."""
     if cursor is None:
         return 0
     if not (cursor.isascii() and cursor.isdigit() and len(cursor) <= ENTRY_DIGITS_MAX):
-        raise Invalid(f"{cursor[:40]!r} is no cursor", "give `next` of the page before")
+        raise Invalid(f"invalid cursor {cursor[:40]!r}", "pass `next` from the previous page")
     return int(cursor)
 
 
@@ -85,26 +84,29 @@ def _after(cursor: str | None) -> int:
     order="local",
     method="vote_history",
     cli=(Cli("vote-ledger history FACT"),),
-    mcp=Tool("trust", title="Read what the votes log says of a fact"),
+    mcp=Tool("trust", title="Read a fact's entries in the votes log"),
     http=("GET /v1/vote-ledger/history/{fact}",),
     confined=True,
 )
 async def history(ctx: Context, request: ReadVoteHistory) -> VoteHistory:
-    """Every vote on a fact and every person's word about it, oldest first, also of earlier texts of it."""
+    """List all votes and resolutions on a fact, oldest first.
+
+    Includes those on earlier revisions.
+    """
 
     def run(tx: Tx) -> VoteHistory:
         fact = lookup.resolve(tx, request.fact, ctx.reach, forgotten=True)
-        rows = tx.execute(_HISTORY, (fact, _after(request.cursor), request.limit + 1)).fetchall()
+        rows = tx.execute(_HISTORY, (fact, _parse_cursor(request.cursor), request.limit + 1)).fetchall()
         shown = rows[: request.limit]
-        entries = [_entry(row) for row in shown]
+        entries = [_decode_entry(row) for row in shown]
         return VoteHistory(fact=fact, entries=entries, next=str(shown[-1][0]) if len(rows) > len(shown) else None)
 
     return await ctx.database.read(run)
 
 
-def _entry(row: tuple[Any, ...]) -> VoteLogEntry:
+def _decode_entry(row: tuple[Any, ...]) -> VoteLogEntry:
     number, kind, agent, vote, weight, digest, event, at, event_id, hashed, reason, custody, revision = row
-    told = {} if event is None else json.loads(event)
+    event_fields = {} if event is None else json.loads(event)
     return VoteLogEntry(
         entry=number - 1,
         kind=kind,
@@ -112,12 +114,12 @@ def _entry(row: tuple[Any, ...]) -> VoteLogEntry:
         vote=vote,
         weight=None if weight is None else weight / UNIT,
         custody=custody,
-        truth=told.get("truth"),
+        truth=event_fields.get("truth"),
         reason=reason,
         at=at,
         vote_id=event_id,
         revision=revision,
-        digest=told["fact_digest"] if digest is None else digest.hex(),
+        digest=event_fields["fact_digest"] if digest is None else digest.hex(),
         hash=hashed.hex(),
     )
 
@@ -140,10 +142,10 @@ ORDER BY l.id
 
 
 class ProofOfVote(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A proof that a vote is in the log, for someone who has only this and the log's key.
+    """A proof that a vote is in the log, which can be checked with only the log's public key.
 
-    `leaf` is the entry's bytes, `proof` a C2SP tlog-proof, `disclosure` the reason and its salt. Saved as JSON it is
-    what `verify-external` and `verify.py` read; `path` is where it was saved.
+    `leaf` is the entry's bytes, `proof` is a C2SP tlog-proof, and `disclosure` has the reason and its salt.
+    `verify-external` and `verify.py` read this object as JSON. `path` is the file that it was saved to.
     """
 
     format: str
@@ -158,7 +160,7 @@ class ProveVote(Request[ProofOfVote], frozen=True, kw_only=True):
 
     vote: Annotated[str, Meta(description="Id of the vote, or the number of its entry.", min_length=1, max_length=64)]
     output: Annotated[fields.NewPath, Meta(description="File to write the proof to.")] | None = None
-    text: Annotated[bool, Meta(description="With the reason and its salt.")] = True
+    text: Annotated[bool, Meta(description="Include the reason and its salt.")] = True
 
 
 @operation(
@@ -172,67 +174,70 @@ class ProveVote(Request[ProofOfVote], frozen=True, kw_only=True):
     confined=True,
 )
 async def prove(ctx: Context, request: ProveVote) -> ProofOfVote:
-    """Prove to an outsider that a vote was counted: its entry, the way to a signed checkpoint, and its reason.
+    """Prove to a third party that a vote was counted.
 
-    Where the agent's own receipts or its key are on this machine, the proof is added to its receipts.
+    The proof contains the vote's entry, its reason, and the Merkle path to a signed checkpoint. If the agent's receipts
+    or its key are on this machine, the proof is also added to its receipts.
     """
 
     def build(tx: Tx) -> tuple[ProofOfVote, str]:
-        idx, event_id, agent = _vote(tx, request.vote, ctx.reach)
+        idx, event_id, agent = _find_vote(tx, request.vote, ctx.reach)
         log = logs.require_log(tx)
         stored = logs.open_log(tx)
         last = stored.find_last_checkpoint()
         # Prefer the last checkpoint if it covers the entry, since witnesses may have cosigned it.
         note = last[0] if last is not None and idx < last[1] else checkpoint_signing.seal(tx, log, ctx.node_key)
-        made = ProofOfVote(
+        vote_proof = ProofOfVote(
             format=proof.FORMAT,
             leaf=logs.leaf_at(tx, log.origin, idx).decode(),
             proof=proof.prove_inclusion(stored, idx, note),
-            disclosure=_disclosure(tx, event_id) if request.text else None,
+            disclosure=_build_disclosure(tx, event_id) if request.text else None,
         )
-        return made, agent
+        return vote_proof, agent
 
     made, agent = await ctx.database.write(build)
     path = None if request.output is None else await asyncio.to_thread(write_json.write_answer, made, request.output)
-    await asyncio.to_thread(_complete, ctx, made, agent)
+    await asyncio.to_thread(_add_proof_to_receipts, ctx, made, agent)
     return structs.replace(made, path=path)
 
 
-def _vote(tx: Tx, name: str, reach: ProjectAccess) -> tuple[int, str, str]:
-    """The entry, id and agent of a vote on a fact in reach."""
+def _find_vote(tx: Tx, name: str, reach: ProjectAccess) -> tuple[int, str, str]:
+    """Return the entry index, id and agent of a vote on a fact that the caller may access."""
     numbered = name.isascii() and name.isdigit() and len(name) <= ENTRY_DIGITS_MAX
     within, bindings = reach.condition("p.name")
-    inside = f"AND fact_id IN (SELECT f.id FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE {within})"
+    access_filter = (
+        f"AND fact_id IN (SELECT f.id FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE {within})"
+    )
     row: Any = tx.execute(
         "SELECT id, event_id, agent_id, kind FROM vote_ledger"
-        f" WHERE {'id' if numbered else 'event_id'} = :name {inside if reach.limited else ''}",
+        f" WHERE {'id' if numbered else 'event_id'} = :name {access_filter if reach.limited else ''}",
         {**bindings, "name": int(name) + 1 if numbered else name.lower()},
     ).fetchone()
     if row is None or row[3] != "vote":
-        what = "is no vote" if row is not None else "is not in the votes log"
-        raise NotFound(f"{name!r} {what}", "`cortex vote-ledger history FACT` lists the votes on a fact")
+        problem = "is not a vote" if row is not None else "is not in the votes log"
+        raise NotFound(f"{name!r} {problem}", "`cortex vote-ledger history FACT` lists the votes on a fact")
     return row[0] - 1, row[1], row[2]
 
 
-def _disclosure(tx: Tx, event_id: str) -> dict[str, Any] | None:
+def _build_disclosure(tx: Tx, event_id: str) -> dict[str, Any] | None:
     salt, reason = kept_reason(tx, event_id)
     return None if salt is None else {"salt": salt.hex(), "fields": {"reason": reason}}
 
 
-def _complete(ctx: Context, made: ProofOfVote, agent: str) -> None:
-    """Add the proof to the agent's own receipts, where they or its own key are here, and they lack it."""
-    again = AgentReceipt.of_leaf(made.leaf.encode(), proof=made.proof)
-    origin = str(again.ballot["log"])
-    place = agent_keys.receipts_path(ctx.settings.home, origin, agent)
-    own = agent_keys.agent_path(ctx.settings.home, origin, agent)
+def _add_proof_to_receipts(ctx: Context, vote_proof: ProofOfVote, agent: str) -> None:
+    """Add the proof to the agent's receipts if they lack it, and its receipts or its key are on this machine."""
+    receipt = AgentReceipt.of_leaf(vote_proof.leaf.encode(), proof=vote_proof.proof)
+    origin = str(receipt.ballot["log"])
+    receipts_path = agent_keys.receipts_path(ctx.settings.home, origin, agent)
+    key_path = agent_keys.agent_path(ctx.settings.home, origin, agent)
     try:
-        if files.stat_or_none(place) is None and files.stat_or_none(own) is None:
+        if files.stat_or_none(receipts_path) is None and files.stat_or_none(key_path) is None:
             return
-        held = receipt_file.latest(place, again.id).get(again.id)
-        if held is None or held.leaf != made.leaf or held.proof is None:
-            told = made.disclosure
-            if told is not None:
-                again = again.explained(told["fields"]["reason"], bytes.fromhex(told["salt"]))
-            receipt_file.append(place, again)
+        stored = receipt_file.latest(receipts_path, receipt.id).get(receipt.id)
+        if stored is None or stored.leaf != vote_proof.leaf or stored.proof is None:
+            disclosure = vote_proof.disclosure
+            if disclosure is not None:
+                receipt = receipt.explained(disclosure["fields"]["reason"], bytes.fromhex(disclosure["salt"]))
+            receipt_file.append(receipts_path, receipt)
     except CortexError:
-        pass  # the proof is made all the same; what is wrong with the file, `vote-ledger verify` says
+        pass  # The proof is still valid, and `vote-ledger verify` reports the damaged file.

@@ -1,4 +1,4 @@
-"""Vote ids made from an Idempotency-Key, so that a request repeated at another member of a cluster counts once."""
+"""Vote ids derived from an Idempotency-Key, so that a request retried on another cluster member counts once."""
 
 import hashlib
 import uuid
@@ -18,7 +18,7 @@ _EXPIRED = "SELECT 1 FROM vote_ledger WHERE event_id = ? AND timestamp <= ?"
 
 
 async def add_vote_ids(database: Database, request: Request[Any], key: str, expired_at: str) -> Request[Any]:
-    """The request with an id for each vote that has none. A key last used before `expired_at` gives new ids."""
+    """Return the request with an id for each vote that has none. A key last used before `expired_at` gets new ids."""
     if isinstance(request, CastVote):
         return await database.read(lambda tx: _add_id(tx, request, key, expired_at))
     if isinstance(request, CastVotes):

@@ -1,4 +1,4 @@
-"""What a person said of a fact with the admin key, as readers are shown it."""
+"""The admin's latest resolution of a fact, in the form that is shown to readers."""
 
 from typing import Any, Literal
 
@@ -10,7 +10,7 @@ Truth = Literal["true", "false", "open"]
 
 
 class AdminResolution(Struct, frozen=True, kw_only=True):
-    """What a person last said of a text with the admin key. The log has the key; who held it is not known."""
+    """The latest resolution of a revision. The log records the admin key, but not who used it."""
 
     truth: Truth
     key: str
@@ -19,24 +19,23 @@ class AdminResolution(Struct, frozen=True, kw_only=True):
     entry: int
 
 
-# How a word is told to people and models, and as what it stands in an event.
+# The display text of each resolution, and its number in an event.
 WORDS: dict[Truth, str] = {
     "true": "resolved as true",
     "false": "resolved as false",
-    "open": "open to the votes again",
+    "open": "reopened for voting",
 }
 NUMBERS: dict[Truth, Literal[-1, 0, 1]] = {"true": 1, "false": -1, "open": 0}
 TRUTHS: dict[int | None, Truth] = {number: truth for truth, number in NUMBERS.items()}
 
 
 def resolution_text(number: int | None) -> str:
-    """The word that an entry has as a number."""
+    """Return the display text for the `truth` number of an entry."""
     truth = TRUTHS.get(number)
     return "settled" if truth is None else WORDS[truth]
 
 
 def last_resolution(tx: Tx, fact: str, digest: bytes) -> AdminResolution | None:
-    """The last resolution of a text; None where nobody gave one."""
     row: Any = tx.execute(
         "SELECT l.id - 1, l.timestamp, json_extract(l.event, '$.truth'), json_extract(l.event, '$.key'), r.reason"
         " FROM vote_ledger AS l LEFT JOIN vote_reason AS r ON r.event_id = l.event_id"

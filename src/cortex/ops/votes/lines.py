@@ -16,14 +16,14 @@ def describe_vote(vote: int | None) -> str:
 
 
 def describe_custody(custody: str | None, separator: str = ", ") -> str:
-    """Say that the server holds an agent's signing key. The usual case, an agent with its own key, is left out."""
+    """Note that the server holds an agent's signing key. Return nothing for an agent with its own key."""
     return separator + _CUSTODY[custody] if custody in _CUSTODY else ""
 
 
 def describe_weight(vote: "CountedVote | ShownVote") -> str:
-    """Give a vote's weight and contribution, or the reason why it has none."""
+    """Describe a vote's weight and contribution, or the reason why it has none."""
     if vote.vote == 0:
-        return "counts no more"
+        return "no longer counts"
     if vote.why_zero is not None:
         return f"weight 0: {vote.why_zero}"
     return f"weight {vote.weight:.3f} (contributes {vote.contribution:+.3f})"
@@ -41,13 +41,13 @@ def list_pending(missing: list[str], due: str | None = None) -> Iterator[str]:
     if missing:
         yield f"still missing: {'; '.join(missing)}"
     if due is not None:
-        yield f"its voters are judged by that at {due}, if it stays so"
+        yield f"if the verdict holds, it affects the voters' reputation at {due}"
 
 
 def list_omissions(page: "FactVotes", more_hint: str) -> Iterator[str]:
     """Yield the lines below a list of votes. `more_hint` says how to get the rest of a long list."""
     if not page.votes:
-        yield "  nobody has voted on this revision" if page.earlier else "  nobody has voted on it"
+        yield "  no votes on this revision" if page.earlier else "  no votes yet"
     if page.more:
         yield f"and {page.more:,} more: {more_hint}"
     if page.earlier:

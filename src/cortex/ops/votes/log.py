@@ -1,4 +1,4 @@
-"""Operations on the votes log as a whole: begin it or let it go on, sign its state, verify it."""
+"""Operations on the votes log as a whole: create or resume it, sign checkpoints, and verify it."""
 
 from typing import Annotated
 
@@ -30,10 +30,10 @@ from cortex.votes.log import Log
 
 
 class VoteLogHead(Struct, frozen=True, kw_only=True):
-    """The votes log's signed state. `vkey` and `genesis` are what verifiers pin, `note` is a C2SP signed note.
+    """The votes log's signed state. Verifiers pin `vkey` and `genesis`, and `note` is a C2SP signed note.
 
-    `restored`: the log says now, by the admin key, that it goes on from a backup or with this node's key; `by` is
-    which key that was, where it is one from before a rotation. `trust` has the lines for a verifier's trust file.
+    `restored` is true if this request resumed the log after a restore or a change of the node's key. `by` describes the
+    admin key that did so, if it was an old one. `trust` has the lines for a verifier's trust file.
     """
 
     origin: str
@@ -51,15 +51,15 @@ class VoteLogHead(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """0; 1 where a witness has seen another history, 3 where one could not be had."""
+        """1 if a witness has seen a different history, 3 if a witness failed, and otherwise 0."""
         return witnesses.exit_code(self.witnesses)
 
 
 class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
-    """Begin the votes log, or let a restored one go on."""
+    """Create the votes log, or resume a restored one."""
 
     confirm_clock: Annotated[
-        bool, Meta(description="Also where a restored log is more than 30 days old: the clock is right.")
+        bool, Meta(description="Confirm that the clock is right if the restored log is over 30 days old.")
     ] = False
 
 
@@ -73,74 +73,75 @@ class InitVoteLog(Request[VoteLogHead], frozen=True, kw_only=True):
     scope="admin",
 )
 async def init(ctx: Context, request: InitVoteLog) -> VoteLogHead:
-    """Begin the votes log where there is none: its admin key is made here, and its state signed.
+    """Create the votes log, or resume it after a restore.
 
-    Where the file was put back from a backup, or this node's key is another than the log names, the admin key says
-    in the log that it goes on from here.
+    A new log gets an admin key on this machine and a first checkpoint. If the database was restored from a backup, or
+    the node's signing key changed, the admin key records that the log continues from here.
     """
-    begun = await signing.ensure_log(ctx)
-    restored, by = await _go_on(ctx, confirmed=request.confirm_clock)
+    created = await signing.ensure_log(ctx)
+    restored, by = await _resume(ctx, confirmed=request.confirm_clock)
     head, _ = await _seal(ctx, restored=restored)
-    return structs.replace(head, by=by, notes=registration_notes.first_use_notes(ctx, head.origin) if begun else [])
+    return structs.replace(head, by=by, notes=registration_notes.first_use_notes(ctx, head.origin) if created else [])
 
 
-async def _go_on(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
-    """Let a log that was restored, or that another node's key signed, say that it goes on. False where it need not.
+async def _resume(ctx: Context, *, confirmed: bool) -> tuple[bool, str | None]:
+    """Resume a log that was restored, or that another node's key signed.
 
-    And by which admin key, where that is to be told.
+    Return whether that was necessary, and a description of the admin key if it was an old one.
     """
-    if not await ctx.database.read(lambda tx: _interrupted(tx, ctx)):
+    if not await ctx.database.read(lambda tx: _needs_resuming(tx, ctx)):
         return False, None
     log, admin = await key_rotation.current_admin_key(ctx)
     by = signing.note_of_old_key(ctx.settings, log, admin)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[bool]:
-        if not _interrupted(tx, ctx):  # another process was first
-            return Proposal(EventsOrdered(at=at, events=()), _nothing)
+        if not _needs_resuming(tx, ctx):  # another process was first
+            return Proposal(EventsOrdered(at=at, events=()), _report_unchanged)
         log = logs.require_log(tx)
         if not confirmed:
-            policies.check_jump(log, at, "say so with `cortex vote-ledger init --confirm-clock`")
-        event = restored_event(log, admin, ctx.node_key.vkey(log.origin), at, event_id)
-        return Proposal(event, _gone_on)
+            policies.check_jump(log, at, "confirm it with `cortex vote-ledger init --confirm-clock`")
+        event = build_restored_event(log, admin, ctx.node_key.vkey(log.origin), at, event_id)
+        return Proposal(event, _clear_restored_mark)
 
-    done = await ctx.journal.commit_events(decide)
-    return done, by if done else None
+    resumed = await ctx.journal.commit_events(decide)
+    return resumed, by if resumed else None
 
 
 def mark_restored(tx: Tx, settings: Settings, key: NodeKey) -> str | None:
-    """Mark the votes log of a file that is put back from a backup, and let it go on at once if the admin key is here.
+    """Mark the votes log of a restored database, and resume it at once if the admin key is usable.
 
-    Two copies must not give one place in the log to different votes. Returns what became of it, None without a log.
+    The mark prevents two copies from assigning the same index to different votes. Return a message about the outcome,
+    or None if there is no log.
     """
     log = logs.state(tx)
     if log is None:
         return None
     checkpoint_signing.mark_restored(tx, restored=True)
-    hint = "`cortex vote-ledger resubmit` hands in what agents here have receipts of and the backup lacks"
+    hint = "run `cortex vote-ledger resubmit` to add votes that local agents have receipts for but the backup lacks"
     try:
         admin = signing.admin_at_hand(settings, log)
     except CortexError as error:
-        return f"the votes log takes no votes until `cortex vote-ledger init`: {error.message}"
+        return f"the votes log accepts no votes until you run `cortex vote-ledger init`: {error.message}"
     if admin is None:
-        return f"the votes log takes no votes until `cortex vote-ledger init` is run with its admin key; then {hint}"
+        return f"the votes log accepts no votes until you run `cortex vote-ledger init` with its admin key; then {hint}"
     at, size = times.now(), log.size
     try:
-        policies.check_jump(log, at, "`cortex vote-ledger init --confirm-clock` says so")
+        policies.check_jump(log, at, "confirm it with `cortex vote-ledger init --confirm-clock`")
     except ClockAhead as error:
-        return f"the votes log takes no votes yet: {error}"
+        return f"the votes log accepts no votes yet: {error}"
     by = signing.note_of_old_key(settings, log, admin) or "its admin key"
     try:
         signing.put_back(settings, log, admin)
     except CortexError as error:
-        return f"the votes log takes no votes until `cortex vote-ledger init`: {error.message}"
-    restored_event(log, admin, key.vkey(log.origin), at, ids.uuid7(times.micros(at))).apply(tx, log)
+        return f"the votes log accepts no votes until you run `cortex vote-ledger init`: {error.message}"
+    build_restored_event(log, admin, key.vkey(log.origin), at, ids.uuid7(times.micros(at))).apply(tx, log)
     checkpoint_signing.mark_restored(tx, restored=False)
-    return f"the votes log goes on from {counted(size, 'entry', 'entries')}, by {by}; {hint}"
+    return f"the votes log was resumed at {counted(size, 'entry', 'entries')} with {by}; {hint}"
 
 
-def restored_event(log: Log, admin: EventSigner, vkey: str, at: str, event_id: str) -> EventsOrdered:
-    """The event by which the admin says that the log goes on from what it is now, signed by `vkey`."""
+def build_restored_event(log: Log, admin: EventSigner, vkey: str, at: str, event_id: str) -> EventsOrdered:
+    """Build the admin's event that resumes the log from its current state, with `vkey` signing its checkpoints."""
     event = LogRestored(
         at=at,
         id=event_id,
@@ -154,17 +155,17 @@ def restored_event(log: Log, admin: EventSigner, vkey: str, at: str, event_id: s
     return EventsOrdered(at=at, events=(sign(event, admin),))
 
 
-def _interrupted(tx: Tx, ctx: Context) -> bool:
+def _needs_resuming(tx: Tx, ctx: Context) -> bool:
     log = logs.require_log(tx)
     return checkpoint_signing.checkpoint_state(tx).restored or ctx.node_key.vkey(log.origin) != log.vkey
 
 
-def _gone_on(tx: Tx, applied: list[Applied]) -> bool:
+def _clear_restored_mark(tx: Tx, applied: list[Applied]) -> bool:
     checkpoint_signing.mark_restored(tx, restored=False)
     return True
 
 
-def _nothing(tx: Tx, applied: list[Applied]) -> bool:
+def _report_unchanged(tx: Tx, applied: list[Applied]) -> bool:
     return False
 
 
@@ -186,12 +187,13 @@ class MakeVoteCheckpoint(Request[VoteLogHead], frozen=True, kw_only=True):
     http=("POST /v1/vote-ledger/checkpoint",),
 )
 async def checkpoint(ctx: Context, request: MakeVoteCheckpoint) -> VoteLogHead:
-    """Sign the votes log as it stands, and have the configured witnesses take that.
+    """Sign a checkpoint of the votes log's current state.
 
-    Keep the note elsewhere, or let witnesses: against them rewriting is found.
+    It is also sent to the configured witnesses. A checkpoint that you or a witness saved elsewhere reveals any later
+    rewriting.
     """
-    head, found = await _seal(ctx)
-    return await witnesses.attest_head(ctx, head, found, witness=request.witness, timestamped=request.timestamp)
+    head, stored = await _seal(ctx)
+    return await witnesses.attest_head(ctx, head, stored, witness=request.witness, timestamped=request.timestamp)
 
 
 async def _seal(ctx: Context, *, restored: bool = False) -> tuple[VoteLogHead, StoredCheckpoint]:
@@ -216,23 +218,22 @@ async def _seal(ctx: Context, *, restored: bool = False) -> tuple[VoteLogHead, S
 class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
     """Verify the votes log."""
 
-    incremental: Annotated[bool, Meta(description="Only what came since the last verification.")] = False
-    signatures: Annotated[bool, Meta(description="Also every signature of agents and admins.")] = True
-    policy: Annotated[bool, Meta(description="Also compute every weight, reputation and verdict anew.")] = True
-    text: Annotated[bool, Meta(description="Also the facts that were voted on, and the reasons.")] = True
+    incremental: Annotated[bool, Meta(description="Check only entries added since the last verification.")] = False
+    signatures: Annotated[bool, Meta(description="Also check every signature of agents and admins.")] = True
+    policy: Annotated[bool, Meta(description="Also recompute every weight, reputation and verdict.")] = True
+    text: Annotated[bool, Meta(description="Also check the voted-on facts and the reasons.")] = True
     receipts: (
         Annotated[
             list[fields.FilePath],
-            Meta(description="Files of receipts to compare with; those kept here unless given.", max_length=100),
+            Meta(description="Receipt files to compare with (default: the local ones).", max_length=100),
         ]
         | None
     ) = None
-    full: Annotated[bool, Meta(description="Check signatures and weights again that were verified before.")] = False
+    full: Annotated[bool, Meta(description="Recheck signatures and weights that were already verified.")] = False
 
     def check(self) -> None:
-        """Raise Invalid where both more and less than the default is asked for."""
         if self.full and self.incremental:
-            raise Invalid("both full and incremental are given", "give one of them")
+            raise Invalid("full and incremental cannot be used together", "pass only one of them")
 
 
 @operation(
@@ -247,10 +248,10 @@ class VerifyVotes(Request[VotesReport], frozen=True, kw_only=True):
     slow=True,
 )
 async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
-    """Check every entry, signature, weight and checkpoint of the votes log, and compare with what others keep.
+    """Check the votes log for tampering.
 
-    That is: what was remembered outside the file, the receipts of agents, the witnesses. The report claims no more
-    than was checked. Each run is written down in the file.
+    Checks every entry, signature, weight and checkpoint, and compares with the last verification, agents' receipts and
+    witnesses. The report lists what was checked. Each run is recorded in the database.
     """
     task = run.build_task(
         ctx,
@@ -266,10 +267,10 @@ async def verify(ctx: Context, request: VerifyVotes) -> VotesReport:
 
 
 class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
-    """Take the votes log as it is from now on."""
+    """Accept the current votes log as valid."""
 
 
-# No tool: whether a file was replaced on purpose is for people to say.
+# This is not an MCP tool, because only a person can say whether the database was replaced on purpose.
 @operation(
     "vote_ledger.accept",
     effect="read",
@@ -279,10 +280,11 @@ class AcceptVotes(Request[VotesReport], frozen=True, kw_only=True):
     scope="admin",
 )
 async def accept(ctx: Context, request: AcceptVotes) -> VotesReport:
-    """Forget what was remembered of the votes log and take it as it is, after you replaced the file on purpose.
+    """Accept the votes log after you replaced the database.
 
-    Run `cortex vote-ledger resubmit` before: it hands in again what agents have receipts of. Receipts that the log
-    does not bear out are then put aside, if all else is valid. What witnesses have seen, they do not forget.
+    Discards the saved result of earlier verifications. Run `cortex vote-ledger resubmit` first, to recover the votes
+    that agents have receipts for. If everything else is valid, receipts that still do not match are set aside.
+    Witnesses keep what they have seen.
     """
     task = run.build_task(ctx, VoteTask, incremental=False, accept=True)
     return await run.verify_votes(ctx, task, set_aside=True)

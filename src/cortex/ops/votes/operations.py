@@ -1,4 +1,4 @@
-"""What can be done with votes, and with the log that they are in."""
+"""The lists of operations on votes and on the votes log."""
 
 from cortex.ops.operation import Operation
 from cortex.ops.votes import ballots, exports, fact_votes, history_and_proofs, log, policies, resolve, resubmit

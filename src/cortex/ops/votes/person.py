@@ -1,4 +1,4 @@
-"""A person's votes, as the review casts them."""
+"""The votes that a person casts through the review queue."""
 
 from collections.abc import Iterable, Mapping
 from itertools import islice
@@ -24,9 +24,9 @@ async def cast_person_votes(
 ) -> dict[str, int]:
     """Cast 1, -1 or 0 on each fact as the person, and return their previous vote on each (0 for none).
 
-    The person becomes trusted in the same transaction, and their clients become standard. Sentences that tell them so
-    are appended to `notes`. Raises Locked or Forbidden if the person is not trusted yet and the admin key cannot be
-    used; nothing is cast then.
+    The person becomes trusted in the same transaction, and their clients become standard. Messages about that are
+    appended to `notes`. Raises Locked or Forbidden, and casts nothing, if the person is not trusted yet and the admin
+    key cannot be used.
     """
     if not is_person(ctx):
         raise Forbidden("only a person can cast this vote", "use the command line, `cortex ui` or an admin API key")
@@ -34,26 +34,26 @@ async def cast_person_votes(
         raise Invalid(f"invalid vote {wrong[0]!r}", "pass 1, -1 or 0")
     await confirm_evident_time(ctx)
     previous = await _read_previous(ctx, votes)
-    # A repeated vote is cast again, since the earlier one may have had no weight. Withdrawing no vote is skipped, but
-    # a device cannot tell: the vote may still wait there, or the hub may have it under another name.
+    # Cast a repeated vote again, since the earlier one may have had no weight. Skip withdrawing a vote that does not
+    # exist, except on a device: there the vote may still be queued, or the hub may have it under another name.
     is_device = ballots.find_hub_loop(ctx) is not None
     changes: dict[str, Any] = {fact: vote for fact, vote in votes.items() if vote or is_device or previous[fact]}
     waiting = (NewVote(id=fact, vote=vote) for fact, vote in changes.items())
-    news: list[str] = []
+    new_notes: list[str] = []
     while batch := list(islice(waiting, limits.VOTES_BATCH_MAX)):
         counted = await ballots.cast_here_or_at_hub(ctx, batch, needs_trust=True)
-        news += (note for vote in counted for note in vote.notes if note not in ballots.ADVICE)
+        new_notes += (note for vote in counted for note in vote.notes if note not in ballots.ADVICE)
     if any(votes.values()) and not ctx.reach.limited and not is_device:
-        news += await _vouch_for_clients(ctx)
+        new_notes += await _vouch_for_clients(ctx)
     if notes is not None:
-        notes += [note for note in dict.fromkeys(news) if note not in notes]
+        notes += [note for note in dict.fromkeys(new_notes) if note not in notes]
     return {fact: previous.get(fact, 0) for fact in votes}
 
 
 async def restore_person_vote(ctx: Context, fact_id: str, earlier: int) -> None:
     """Replace the person's +1 by their earlier vote. Raises Conflict if they have changed the vote since."""
-    held = (await _read_previous(ctx, [fact_id])).get(fact_id, 0)
-    if held == -1 or (held == 0 and ballots.find_hub_loop(ctx) is None):
+    current = (await _read_previous(ctx, [fact_id])).get(fact_id, 0)
+    if current == -1 or (current == 0 and ballots.find_hub_loop(ctx) is None):
         raise Conflict(f"cannot undo: your vote on fact {short(fact_id)} changed since", "`cortex votes` shows it")
     await cast_person_votes(ctx, {fact_id: earlier})
 
@@ -67,7 +67,7 @@ async def check_passphrase(ctx: Context) -> None:
 
 
 async def _read_previous(ctx: Context, facts: Iterable[str]) -> dict[str, int]:
-    """The person's current vote on each fact. Facts are missing if their votes are on a hub that does not answer."""
+    """Return the person's current vote on each fact. Facts are omitted if the hub is unreachable."""
     previous = {}
     for fact in facts:
         try:
@@ -80,7 +80,7 @@ async def _read_previous(ctx: Context, facts: Iterable[str]) -> dict[str, int]:
 
 
 async def _vouch_for_clients(ctx: Context) -> list[str]:
-    """The notes on it. The person's votes are cast, so a failure is a note too."""
+    """Vouch for the installed clients and return notes. The votes are already cast, so a failure is only a note."""
     try:
         vouched = await client_agents.vouch_for_clients(ctx, await client_agents.list_waiting_clients(ctx))
     except CortexError as error:

@@ -1,4 +1,4 @@
-"""Operations on the rules by which votes count: see them, change them, and say that time really passed."""
+"""Operations that show or change the voting policy, and confirm the clock after a long gap."""
 
 from collections.abc import Iterator
 from typing import Annotated, Any, Literal
@@ -22,12 +22,12 @@ from cortex.votes.keys.keyring import sign
 from cortex.votes.log import Log
 from cortex.votes.policy import Policy
 
-_LINEAR = "the linear rule counts every registered agent alike, untrusted ones too"
+_LINEAR = "the linear rule counts all registered agents equally, including untrusted ones"
 _SIDES = {"for": 0, "against": 1}
 
 
 class PolicyView(Struct, frozen=True, kw_only=True):
-    """The rules in force, and the entry of the votes log that set them where this did."""
+    """The current voting policy and, if this request changed it, the entry of the votes log that records the change."""
 
     origin: str | None
     policy: Annotated[dict[str, Any], Meta(description="The parameters, `*_e6` in millionths (docs/agents.md).")]
@@ -39,12 +39,12 @@ class PolicyView(Struct, frozen=True, kw_only=True):
 
 
 class SetPolicy(Request[PolicyView], frozen=True, kw_only=True):
-    """Show or change the rules by which votes count."""
+    """Show or change the voting policy."""
 
-    rule: Annotated[Literal["weighted", "linear"], Meta(description="The rule that is to be in force.")] | None = None
+    rule: Annotated[Literal["weighted", "linear"], Meta(description="The voting rule to switch to.")] | None = None
     parameters: Annotated[
         dict[str, Annotated[int, Meta(ge=0, le=limits.SEQ_MAX)]],
-        Meta(description="Parameters by name, as quorum=5 or prior.standard.for=4.", max_length=64),
+        Meta(description="Parameters by name, such as quorum=5 or prior.standard.for=4.", max_length=64),
     ] = {}
 
 
@@ -60,85 +60,86 @@ class SetPolicy(Request[PolicyView], frozen=True, kw_only=True):
     scope="admin",
 )
 async def set_policy(ctx: Context, request: SetPolicy) -> PolicyView:
-    """Show the rules by which votes count, or change them with the admin key.
+    """Show the voting policy, or change it with the admin key.
 
-    Each fact that was voted on is judged by the new rules at once; the weights written with votes stay.
+    All verdicts are recomputed under the new policy at once. The recorded weights of votes do not change.
     """
     if request.rule is None and not request.parameters:
-        return await ctx.database.read(_in_force)
-    begun = await signing.ensure_log(ctx)
-    now = await ctx.database.read(_policy)
-    if _wanted(now, request) == now:
-        return await ctx.database.read(_in_force)
+        return await ctx.database.read(_read_policy_view)
+    created = await signing.ensure_log(ctx)
+    current = await ctx.database.read(_read_policy)
+    if _apply_changes(current, request) == current:
+        return await ctx.database.read(_read_policy_view)
     log, admin = await key_rotation.current_admin_key(ctx)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[PolicyView]:
         check_jump(logs.require_log(tx), at)
-        # Of the policy in force in this transaction: another change may have come between.
-        wanted = _wanted(_policy(tx), request)
+        # Start from the policy in this transaction, since another change may have been committed in the meantime.
+        wanted = _apply_changes(_read_policy(tx), request)
         event = PolicySet(at=at, id=event_id, key=admin.public, log=log.origin, policy=wanted, v=events.VERSION)
 
-        def answer(tx: Tx, applied: list[Applied]) -> PolicyView:
-            done = applied[0]
-            found = _in_force(tx)
-            return msgspec.structs.replace(found, changed=True, entry=done.idx, hash=done.hash.hex(), at=done.ts)
+        def build_response(tx: Tx, applied: list[Applied]) -> PolicyView:
+            entry = applied[0]
+            view = _read_policy_view(tx)
+            return msgspec.structs.replace(view, changed=True, entry=entry.idx, hash=entry.hash.hex(), at=entry.ts)
 
-        return Proposal(EventsOrdered(at=at, events=(sign(event, admin),)), answer)
+        return Proposal(EventsOrdered(at=at, events=(sign(event, admin),)), build_response)
 
-    done = await ctx.journal.commit_events(decide)
+    result = await ctx.journal.commit_events(decide)
     return msgspec.structs.replace(
-        done, notes=[*(registration_notes.first_use_notes(ctx, log.origin) if begun else []), *done.notes]
+        result, notes=[*(registration_notes.first_use_notes(ctx, log.origin) if created else []), *result.notes]
     )
 
 
-def check_jump(log: Log, at: str, hint: str = "say so first: `cortex vote-ledger confirm-clock`") -> None:
-    """Raise ClockAhead where much time went by: other words of the admin are no word about the clock."""
+def check_jump(log: Log, at: str, hint: str = "confirm it first with `cortex vote-ledger confirm-clock`") -> None:
+    """Raise ClockAhead after a long gap, so that an unrelated admin event does not confirm the clock by accident."""
     clock_check.check_sane(at)
     if logs.is_clock_jump(log, at):
         raise logs.clock_jump_error(log, at, hint)
 
 
 def check_policy(wanted: Policy) -> None:
-    """Raise Invalid for parameters that do not go together."""
+    """Raise Invalid if the parameters contradict each other."""
     if wanted.floor_e6 >= wanted.ceiling_e6:
         raise Invalid(
-            f"floor_e6 is {wanted.floor_e6}, ceiling_e6 {wanted.ceiling_e6}", "the floor lies below the ceiling"
+            f"floor_e6 ({wanted.floor_e6}) must be below ceiling_e6 ({wanted.ceiling_e6})",
+            "lower the floor or raise the ceiling",
         )
 
 
-def _policy(tx: Tx) -> Policy:
+def _read_policy(tx: Tx) -> Policy:
     log = logs.get_log(tx)
     return policy.WEIGHTED if log is None else policy.decode(log.policy)
 
 
-def _in_force(tx: Tx) -> PolicyView:
-    log, found = logs.get_log(tx), _policy(tx)
+def _read_policy_view(tx: Tx) -> PolicyView:
+    log, current = logs.get_log(tx), _read_policy(tx)
     return PolicyView(
         origin=None if log is None else log.origin,
-        policy=msgspec.to_builtins(found),
+        policy=msgspec.to_builtins(current),
         changed=False,
         entry=None,
         hash=None,
         at=None,
-        notes=[_LINEAR] if found.rule == "linear" else [],
+        notes=[_LINEAR] if current.rule == "linear" else [],
     )
 
 
-def _wanted(now: Policy, request: SetPolicy) -> Policy:
-    """The policy with what the request changes of it. Raises Invalid for what is no parameter or out of its bounds."""
-    plain = msgspec.to_builtins(now)
+def _apply_changes(current: Policy, request: SetPolicy) -> Policy:
+    """Return the policy with the requested changes. Raises Invalid for an unknown or out-of-range parameter."""
+    plain = msgspec.to_builtins(current)
     plain["prior"] = {level: list(units) for level, units in plain["prior"].items()}
     if request.rule is not None:
         plain["rule"] = request.rule
     for name, value in request.parameters.items():
-        _put(plain, name, value)
+        _set_parameter(plain, name, value)
     wanted = msgspec.convert(plain, Policy)
     check_policy(wanted)
     return wanted
 
 
-def _put(plain: dict[str, Any], name: str, value: int) -> None:
+def _set_parameter(plain: dict[str, Any], name: str, value: int) -> None:
     parts = name.split(".")
     if len(parts) == 1 and isinstance(plain.get(name), int):
         _check_range(name, value, _RANGES[name])
@@ -146,29 +147,29 @@ def _put(plain: dict[str, Any], name: str, value: int) -> None:
         return
     units = plain["prior"].get(parts[1]) if len(parts) == 3 and parts[0] == "prior" else None
     if units is None or parts[2] not in _SIDES:
-        known = [*(name for name, held in plain.items() if isinstance(held, int)), "prior.LEVEL.for or .against"]
-        raise Invalid(f"{name[:60]!r} is no parameter of a policy", f"known are {', '.join(known)}")
+        known = [*(name for name, setting in plain.items() if isinstance(setting, int)), "prior.LEVEL.for or .against"]
+        raise Invalid(f"unknown policy parameter {name[:60]!r}", f"use one of: {', '.join(known)}")
     _check_range(name, value, _RANGES["prior"])
     units[_SIDES[parts[2]]] = value
 
 
-def _check_range(name: str, value: int, known: tuple[int, int]) -> None:
-    least, most = known
-    if not least <= value <= most:
-        raise Invalid(f"{name} is {value}", f"give {least} to {most}")
+def _check_range(name: str, value: int, bounds: tuple[int, int]) -> None:
+    minimum, maximum = bounds
+    if not minimum <= value <= maximum:
+        raise Invalid(f"{name} is out of range: {value}", f"pass {minimum} to {maximum}")
 
 
-def _ranges() -> dict[str, tuple[int, int]]:
-    """The least and the most of each parameter, as `Policy` declares them; those of evidence under `prior`."""
-    found: dict[str, tuple[int, int]] = {}
-    for name, kind in _numbers(inspect.type_info(Policy)):
-        assert kind.ge is not None, f"{name} has no least value"
-        assert kind.le is not None, f"{name} has no greatest value"
-        found[name] = (kind.ge, kind.le)
-    return found
+def _collect_ranges() -> dict[str, tuple[int, int]]:
+    """Return the minimum and maximum of each parameter as `Policy` declares them. All priors share the key `prior`."""
+    ranges: dict[str, tuple[int, int]] = {}
+    for name, kind in _iter_int_fields(inspect.type_info(Policy)):
+        assert kind.ge is not None, f"{name} has no minimum"
+        assert kind.le is not None, f"{name} has no maximum"
+        ranges[name] = (kind.ge, kind.le)
+    return ranges
 
 
-def _numbers(kind: inspect.Type) -> Iterator[tuple[str, inspect.IntType]]:
+def _iter_int_fields(kind: inspect.Type) -> Iterator[tuple[str, inspect.IntType]]:
     assert isinstance(kind, inspect.StructType)
     for field in kind.fields:
         if isinstance(field.type, inspect.IntType):
@@ -178,11 +179,11 @@ def _numbers(kind: inspect.Type) -> Iterator[tuple[str, inspect.IntType]]:
             yield from ((field.encode_name, side) for side in levels[0].item_types if isinstance(side, inspect.IntType))
 
 
-_RANGES = _ranges()
+_RANGES = _collect_ranges()
 
 
 class ClockConfirmed(Struct, frozen=True, kw_only=True):
-    """That the time since the last event really passed: from `before` to `at`. Nothing was written without `entry`."""
+    """The confirmed gap from the last event (`before`) to `at`. `entry` is null for a preview."""
 
     before: str
     at: str
@@ -194,7 +195,7 @@ class ClockConfirmed(Struct, frozen=True, kw_only=True):
 class ConfirmClock(Request[ClockConfirmed], frozen=True, kw_only=True):
     """Confirm that the clock is right."""
 
-    preview: Annotated[bool, Meta(description="Only show from when to when; nothing is written.")] = False
+    preview: Annotated[bool, Meta(description="Show the gap without writing anything.")] = False
 
 
 @operation(
@@ -208,41 +209,43 @@ class ConfirmClock(Request[ClockConfirmed], frozen=True, kw_only=True):
     scope="admin",
 )
 async def confirm_clock(ctx: Context, request: ConfirmClock) -> ClockConfirmed:
-    """Say with the admin key that the clock is right, although much time passed since the votes log's last event.
+    """Confirm the clock after a long gap in the votes log.
 
-    Without that, a log takes no event that is more than 30 days later than the one before: one bad clock must not
-    end settling periods. It cannot be taken back: look with `preview` first.
+    The log rejects an event that is more than 30 days after the previous one, so that a wrong clock cannot finalize
+    verdicts early. Confirming needs the admin key and cannot be undone, so check with `preview` first.
     """
     if request.preview:
         at = ctx.now()
-        return await ctx.database.read(lambda tx: _jumped(logs.require_log(tx), at))
+        return await ctx.database.read(lambda tx: _describe_gap(logs.require_log(tx), at))
     log, admin = await key_rotation.current_admin_key(ctx)
     at, event_id = ctx.now(), ctx.new_id()
 
     def decide(tx: Tx) -> Proposal[ClockConfirmed]:
-        found = logs.require_log(tx)
-        jumped = _jumped(found, at)
+        current_log = logs.require_log(tx)
+        gap = _describe_gap(current_log, at)
         event = PolicySet(
             at=at,
             id=event_id,
             key=admin.public,
             log=log.origin,
-            policy=policy.decode(found.policy),
+            policy=policy.decode(current_log.policy),
             v=events.VERSION,
         )
 
-        def answer(tx: Tx, applied: list[Applied]) -> ClockConfirmed:
-            done = applied[0]
-            return msgspec.structs.replace(jumped, at=done.ts, entry=done.idx, hash=done.hash.hex())
+        def build_response(tx: Tx, applied: list[Applied]) -> ClockConfirmed:
+            entry = applied[0]
+            return msgspec.structs.replace(gap, at=entry.ts, entry=entry.idx, hash=entry.hash.hex())
 
-        return Proposal(EventsOrdered(at=at, events=(sign(event, admin),)), answer)
+        return Proposal(EventsOrdered(at=at, events=(sign(event, admin),)), build_response)
 
     return await ctx.journal.commit_events(decide)
 
 
-def _jumped(log: Log, at: str) -> ClockConfirmed:
-    """From when to when there is something to confirm. Raises Conflict where there is nothing."""
+def _describe_gap(log: Log, at: str) -> ClockConfirmed:
+    """Return the gap to confirm. Raises Conflict if there is none."""
     clock_check.check_sane(at)
     if not logs.is_clock_jump(log, at):
-        raise Conflict(f"the last event is of {log.ts} and it is {at}: there is nothing to confirm", "go on as usual")
+        raise Conflict(
+            f"there is no gap to confirm: the last event was at {log.ts}, and it is now {at}", "no action is needed"
+        )
     return ClockConfirmed(before=log.ts, at=at, entry=None, hash=None, origin=log.origin)

@@ -1,4 +1,4 @@
-"""Settling by a person's word, with the admin key, whether a fact is true."""
+"""The operation that declares a fact true or false with the admin key."""
 
 from typing import Annotated, Literal
 
@@ -22,21 +22,20 @@ from cortex.votes.keys.keyring import sign
 
 
 class ResolveFact(Request["Resolution"], frozen=True, kw_only=True):
-    """Settle by a person's word whether a fact is true."""
+    """Declare a fact true or false."""
 
     id: fields.FactId
-    truth: Annotated[Truth | bool, Meta(description="true, false, or open: leave it to the votes again.")]
+    truth: Annotated[Truth | bool, Meta(description="true, false, or open to let the votes decide again.")]
     reason: Reason | None = None
     revision: Annotated[int, Meta(description="Only if this is still the newest revision.", ge=1)] | None = None
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
-        """Raise Invalid or TooLarge for what the field types alone do not say."""
         fields.check_reason(self.reason)
 
 
 class Resolution(Tally, frozen=True, kw_only=True):
-    """Where a fact stands after a person's word; `judged` agents gained or lost reputation by it."""
+    """A fact's tally after a resolution. `judged` is the number of agents whose reputation changed."""
 
     entry: int
     hash: str
@@ -50,7 +49,7 @@ _JUDGED = "SELECT count(*) FROM vote_judged WHERE fact = ? AND digest = ? AND am
 _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
 
 
-# No tool: what is true is for a person to say, with the admin key.
+# This is not an MCP tool, because only a person with the admin key may declare what is true.
 @operation(
     "vote.resolve",
     effect="write",
@@ -62,31 +61,33 @@ _WORDS: dict[bool, Literal["true", "false"]] = {True: "true", False: "false"}
     scope="admin",
 )
 async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
-    """Settle a fact by the admin key: it is true, it is false, or open to the votes again.
+    """Declare a fact true or false, or reopen it for voting.
 
-    Those who voted gain or lose reputation by it at once.
+    This needs the admin key. The fact's voters gain or lose reputation at once.
     """
     refuse_secrets.check_reason(request.reason, allow_secret=request.allow_secret)
-    async with registration_notes.votes_log_ready(ctx) as began:
-        done = await _resolve(ctx, request)
-    return structs.replace(done, notes=began)
+    async with registration_notes.votes_log_ready(ctx) as first_use_notes:
+        resolution = await _resolve(ctx, request)
+    return structs.replace(resolution, notes=first_use_notes)
 
 
 async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
-    # Unlocking the key takes as long as its passphrase is meant to: not inside the transaction.
+    # Unlocking the key is slow by design, so do it outside the transaction.
     _, admin = await key_rotation.current_admin_key(ctx)
     at, event_id, salt = ctx.now(), ctx.new_id(), ctx.new_salt()
     truth = _WORDS[request.truth] if isinstance(request.truth, bool) else request.truth
 
     def decide(tx: Tx) -> Proposal[Resolution]:
         log = logs.require_log(tx)
-        on = vote_target.find_target(tx, request.id, ctx.reach)
-        vote_target.check_revision(on, request.revision, None)
-        before = value(tx, "SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?", (on.fact, on.digest))
+        target = vote_target.find_target(tx, request.id, ctx.reach)
+        vote_target.check_revision(target, request.revision, None)
+        before = value(
+            tx, "SELECT resolved FROM vote_tally WHERE fact = ? AND digest = ?", (target.fact, target.digest)
+        )
         event = FactResolved(
             at=at,
-            fact=on.fact,
-            fact_digest=on.digest.hex(),
+            fact=target.fact,
+            fact_digest=target.digest.hex(),
             id=event_id,
             key=admin.public,
             log=log.origin,
@@ -95,21 +96,21 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
             v=events.VERSION,
         )
 
-        def answer(tx: Tx, applied: list[Applied]) -> Resolution:
+        def build_response(tx: Tx, applied: list[Applied]) -> Resolution:
             if request.reason is not None:
-                keep_reason(tx, event_id, on.fact, salt, request.reason)
-            judged = 0 if (before or 0) == event.truth else integer(tx, _JUDGED, (on.fact, on.digest))
-            done = applied[0]
+                keep_reason(tx, event_id, target.fact, salt, request.reason)
+            judged = 0 if (before or 0) == event.truth else integer(tx, _JUDGED, (target.fact, target.digest))
+            entry = applied[0]
             return Resolution(
-                **tally(tx, log, on),
-                entry=done.idx,
-                hash=done.hash.hex(),
-                at=done.ts,
+                **tally(tx, log, target),
+                entry=entry.idx,
+                hash=entry.hash.hex(),
+                at=entry.ts,
                 judged=judged,
                 truth=truth,
                 notes=[],
             )
 
-        return Proposal(EventsOrdered(at=at, events=(sign(event, admin),)), answer)
+        return Proposal(EventsOrdered(at=at, events=(sign(event, admin),)), build_response)
 
     return await ctx.journal.commit_events(decide)

@@ -1,4 +1,4 @@
-"""Handing votes in again from the receipts of their agents, after a backup came back that lacks them."""
+"""Resubmission of votes from agents' receipts, after restoring a backup that lacks them."""
 
 import asyncio
 from pathlib import Path
@@ -32,7 +32,7 @@ from cortex.votes.receipts.receipt import AgentReceipt
 
 
 class LeftBallot(Struct, frozen=True, kw_only=True):
-    """A ballot that was not counted again, and why."""
+    """A ballot that could not be resubmitted, with the error kind and message."""
 
     vote_id: str
     agent: str
@@ -42,11 +42,11 @@ class LeftBallot(Struct, frozen=True, kw_only=True):
 
 
 class Resubmitted(Struct, frozen=True, kw_only=True):
-    """What became of the ballots in the receipts.
+    """The outcome of resubmitting the ballots in receipts.
 
-    `present` were in the log, `taken` were not and are now, `outdated` are on texts that are no longer the newest or
-    not believed any more, or were cast anew under the same id, `refused` may not be counted. `without_reason` of those
-    taken have a reason whose text the receipts do not hold, so that it is not kept again.
+    `present` counts those that were already in the log, and `taken` those that were added. `outdated` lists ballots on
+    revisions that are no longer current, or that were replaced under the same id. `refused` lists those that were
+    rejected. `without_reason` counts the added ballots whose reason text is missing from the receipt.
     """
 
     receipts: list[str]
@@ -55,19 +55,19 @@ class Resubmitted(Struct, frozen=True, kw_only=True):
     without_reason: int
     outdated: list[LeftBallot]
     refused: list[LeftBallot]
-    more: Annotated[int, Meta(description="Ballots that were not counted, beyond those shown.")]
+    more: Annotated[int, Meta(description="Number of outdated or refused ballots that are not listed.")]
 
     @property
     def exit_code(self) -> int:
-        """1 where a ballot was refused."""
+        """1 if a ballot was refused, and otherwise 0."""
         return 1 if self.refused else 0
 
 
 class ResubmitVotes(Request[Resubmitted], frozen=True, kw_only=True):
-    """Hand in votes again that the log lacks."""
+    """Resubmit votes that the log lacks."""
 
     receipts: Annotated[
-        list[fields.FilePath], Meta(description="Files of receipts; those kept here unless given.", max_length=100)
+        list[fields.FilePath], Meta(description="Receipt files (default: the local ones).", max_length=100)
     ] = []
 
 
@@ -83,25 +83,25 @@ class ResubmitVotes(Request[Resubmitted], frozen=True, kw_only=True):
     slow=True,
 )
 async def resubmit(ctx: Context, request: ResubmitVotes) -> Resubmitted:
-    """Hand in the votes again that agents have receipts of and the log lacks, as after an old backup was restored.
+    """Resubmit lost votes from agents' receipts.
 
-    Each ballot goes in as its agent signed it then, in the old order.
+    Use this after restoring an old backup. Each ballot is submitted as its agent signed it, in the original order.
     """
     origin = (await ctx.database.read(logs.require_log)).origin
     paths = [fields.path_of(name) for name in request.receipts] or await asyncio.to_thread(
         comparison.own_files, ctx.settings.home, origin
     )
-    held = await asyncio.to_thread(ballots_in_order, paths)
-    lacking = await ctx.database.read(lambda tx: _lacking(tx, origin, held))
+    receipts = await asyncio.to_thread(ballots_in_order, paths)
+    missing = await ctx.database.read(lambda tx: _select_missing(tx, origin, receipts))
     tally = ResubmitTally()
-    for done, each in enumerate(lacking, 1):
-        await _hand_in(ctx, each, tally)
-        ctx.progress(done, len(lacking), "ballots")
-    return tally.report(paths, len(held) - len(lacking))
+    for done, receipt in enumerate(missing, 1):
+        await _resubmit_ballot(ctx, receipt, tally)
+        ctx.progress(done, len(missing), "ballots")
+    return tally.report(paths, len(receipts) - len(missing))
 
 
 class ResubmitTally:
-    """What became of each ballot so far."""
+    """The running totals of a resubmission."""
 
     def __init__(self) -> None:
         self.taken = self.repeated = self.more = self.without_reason = 0
@@ -109,7 +109,7 @@ class ResubmitTally:
         self.refused: list[LeftBallot] = []
 
     def count(self, counted: CountedVote, *, without_reason: bool) -> None:
-        """Count a ballot that is in the log now."""
+        """Count a ballot that is now in the log."""
         if counted.repeated:
             self.repeated += 1
         else:
@@ -117,18 +117,18 @@ class ResubmitTally:
             self.without_reason += without_reason
 
     def leave(self, receipt: AgentReceipt, error: CortexError, *, anew: bool = False) -> None:
-        """Count a ballot that was not taken; `anew` where the agent cast another one under its id."""
-        # Each list has room of its own: a thousand outdated ballots hide none that is refused.
+        """Record a ballot that was not added. `anew` means that the agent cast another vote under its id."""
+        # Each list has its own limit, so that many outdated ballots cannot hide a refused one.
         outdated = anew or isinstance(error, RevisionConflict | Retracted | Forgotten)
-        place = self.outdated if outdated else self.refused
-        if len(place) >= limits.PAGE_MAX:
+        skipped = self.outdated if outdated else self.refused
+        if len(skipped) >= limits.PAGE_MAX:
             self.more += 1
             return
-        told = {name: str(receipt.ballot.get(name))[: limits.NAME_CHARS_MAX] for name in ("agent", "fact")}
-        place.append(LeftBallot(vote_id=receipt.id, kind=error.kind, told=str(error), **told))
+        names = {name: str(receipt.ballot.get(name))[: limits.NAME_CHARS_MAX] for name in ("agent", "fact")}
+        skipped.append(LeftBallot(vote_id=receipt.id, kind=error.kind, told=str(error), **names))
 
     def report(self, paths: list[Path], present: int) -> Resubmitted:
-        """All of it, where `present` more were in the log."""
+        """Return the totals. `present` counts the ballots that were in the log and so were not resubmitted."""
         return Resubmitted(
             receipts=[str(path) for path in paths],
             present=present + self.repeated,
@@ -141,79 +141,80 @@ class ResubmitTally:
 
 
 def ballots_in_order(paths: list[Path]) -> list[HeldReceipt]:
-    """Every ballot once, in the order in which they stood in the log.
+    """Return every ballot once, in its original order in the log.
 
-    Of several with one id the log takes one: the newest, so the others come last.
+    The log accepts only one ballot per id. The newest should win, so older ballots with the same id come last.
     """
-    found = {each.receipt.key: each for each in comparison.latest_receipts(paths)}.values()
-    newest = {each.receipt.id: each for each in sorted(found, key=lambda each: str(each.receipt.ballot.get("at")))}
-    return sorted(found, key=lambda each: (each is not newest[each.receipt.id], each.receipt.idx))
+    unique = {each.receipt.key: each for each in comparison.latest_receipts(paths)}.values()
+    newest = {each.receipt.id: each for each in sorted(unique, key=lambda each: str(each.receipt.ballot.get("at")))}
+    return sorted(unique, key=lambda each: (each is not newest[each.receipt.id], each.receipt.idx))
 
 
-def _lacking(tx: Tx, origin: str, held: list[HeldReceipt]) -> list[HeldReceipt]:
-    """Those whose entry does not stand where the receipt says.
+def _select_missing(tx: Tx, origin: str, receipts: list[HeldReceipt]) -> list[HeldReceipt]:
+    """Return the receipts whose entry is not at the index that they state.
 
-    Some may stand elsewhere: a run before handed them in, and ended before it could keep the new receipt.
+    Some may be at another index, if an earlier run resubmitted them and stopped before saving the new receipt.
     """
     size = logs.require_log(tx).size
 
-    def there(receipt: AgentReceipt) -> bool:
-        stands = receipt.idx < size and logs.leaf_at(tx, origin, receipt.idx) == receipt.leaf.encode()
-        return stands and receipt.is_of_its_leaf
+    def is_present(receipt: AgentReceipt) -> bool:
+        leaf_matches = receipt.idx < size and logs.leaf_at(tx, origin, receipt.idx) == receipt.leaf.encode()
+        return leaf_matches and receipt.is_of_its_leaf
 
-    return [each for each in held if not there(each.receipt)]
+    return [each for each in receipts if not is_present(each.receipt)]
 
 
 def reason_of(receipt: AgentReceipt) -> tuple[str | None, str | None]:
-    """The reason of a ballot and its salt, where the receipt has those that the ballot was signed with."""
+    """Return a receipt's reason and salt if they match the signed ballot, or else (None, None)."""
     if not isinstance(receipt.reason, str) or not isinstance(receipt.salt, str):
         return None, None
     digest = events.reason_digest(bytes.fromhex(receipt.salt), receipt.reason).hex()
     return (receipt.reason, receipt.salt) if digest == receipt.ballot.get("reason_digest") else (None, None)
 
 
-async def _hand_in(ctx: Context, held: HeldReceipt, tally: ResubmitTally) -> None:
-    given: Any = held.receipt.ballot
-    fact, vote = str(given.get("fact")), given.get("vote")
+async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTally) -> None:
+    ballot: Any = stored.receipt.ballot
+    fact, vote = str(ballot.get("fact")), ballot.get("vote")
     try:
-        reason, salt = reason_of(held.receipt)
+        reason, salt = reason_of(stored.receipt)
         request = CastVote(
             id=fact,
             vote=vote,
-            ballot=given,
-            sig=held.receipt.sig,
+            ballot=ballot,
+            sig=stored.receipt.sig,
             reason=reason,
             salt=salt,
-            allow_secret=True,  # it was let in once
+            allow_secret=True,  # the reason was accepted before
         )
         request.check()
         counted = await ballots.cast.run(ctx, request)
     except (Unavailable, Corrupt, Internal):
-        raise  # none of the ballots could be handed in now
+        raise  # these errors would affect every ballot
     except IdConflict as error:
-        anew = await ctx.database.read(lambda tx: _is_voted_anew(tx, held.receipt))
-        tally.leave(held.receipt, error, anew=anew)
+        anew = await ctx.database.read(lambda tx: _is_replaced(tx, stored.receipt))
+        tally.leave(stored.receipt, error, anew=anew)
         return
     except CortexError as error:
-        tally.leave(held.receipt, error)
+        tally.leave(stored.receipt, error)
         return
-    assert isinstance(counted, CountedVote), "a vote is answered by where it stands"
-    tally.count(counted, without_reason=given.get("reason_digest") is not None and reason is None)
+    assert isinstance(counted, CountedVote), "casting a vote returns a CountedVote"
+    tally.count(counted, without_reason=ballot.get("reason_digest") is not None and reason is None)
     leaf = await ctx.database.read(lambda tx: logs.leaf_at(tx, counted.origin, counted.entry))
-    again = msgspec.structs.replace(
-        held.receipt, idx=counted.entry, leaf=leaf.decode(), promise=counted.promise, proof=None
+    new_receipt = msgspec.structs.replace(
+        stored.receipt, idx=counted.entry, leaf=leaf.decode(), promise=counted.promise, proof=None
     )
-    await asyncio.to_thread(receipt_file.append, held.path, again)
-    if again.explains(fact) and await ctx.database.read(lambda tx: _is_forgotten(tx, fact)):
-        await asyncio.to_thread(receipt_file.drop_reasons, held.path, fact)  # since it was counted
+    await asyncio.to_thread(receipt_file.append, stored.path, new_receipt)
+    if new_receipt.explains(fact) and await ctx.database.read(lambda tx: _is_forgotten(tx, fact)):
+        # the fact was forgotten after the vote was counted
+        await asyncio.to_thread(receipt_file.drop_reasons, stored.path, fact)
 
 
-def _is_voted_anew(tx: Tx, receipt: AgentReceipt) -> bool:
-    """Whether the agent cast a vote on the same fact under the id of this ballot, as when it tried again."""
+def _is_replaced(tx: Tx, receipt: AgentReceipt) -> bool:
+    """Check whether the agent cast another vote on the same fact under this ballot's id, as a retry does."""
     ballot = receipt.ballot
-    told = (receipt.id, ballot.get("agent"), ballot.get("fact"))
+    bindings = (receipt.id, ballot.get("agent"), ballot.get("fact"))
     where = "event_id = ? AND kind = 'vote' AND agent_id = ? AND fact_id = ?"
-    return value(tx, f"SELECT 1 FROM vote_ledger WHERE {where}", told) is not None
+    return value(tx, f"SELECT 1 FROM vote_ledger WHERE {where}", bindings) is not None
 
 
 def _is_forgotten(tx: Tx, fact: str) -> bool:

@@ -1,4 +1,4 @@
-"""Taking events that were signed elsewhere: by agents on other machines, or with an admin key that is not here."""
+"""The operation that accepts events signed elsewhere, with an agent's key or the admin key."""
 
 from typing import Annotated, Any, Literal
 
@@ -25,7 +25,7 @@ from cortex.votes.log import Log
 
 
 class SubmittedEvent(Struct, frozen=True, kw_only=True):
-    """An event in the votes log. `repeated`: it was there before, nothing changed."""
+    """An event in the votes log. `repeated` is true if it was already there, so nothing changed."""
 
     kind: str
     event_id: str
@@ -37,28 +37,30 @@ class SubmittedEvent(Struct, frozen=True, kw_only=True):
 
 
 class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
-    """Put an event in the votes log that was signed elsewhere."""
+    """Add an externally signed event to the votes log."""
 
     kind: Annotated[
-        Literal["agent", "key", "trust", "admin", "policy", "resolve"], Meta(description="What kind of event it is.")
+        Literal["agent", "key", "trust", "admin", "policy", "resolve"], Meta(description="The kind of event.")
     ]
     event: Annotated[dict[str, Any], Meta(description="The event as it was signed (docs/agents.md).")]
     sigs: Annotated[
         list[fields.Signature],
-        Meta(description="Its signatures in hex, in the order of its kind.", min_length=1, max_length=2),
+        Meta(description="Signatures in hex, in the order that the kind requires.", min_length=1, max_length=2),
     ]
     reason: Reason | None = None
     salt: fields.Salt | None = None
     allow_secret: refuse_secrets.AllowSecret = False
 
     def check(self) -> None:
-        """Raise Invalid or TooLarge for what the field types alone do not say."""
         if (self.reason is None) != (self.salt is None) or (self.reason is not None and self.kind != "resolve"):
-            raise Invalid("a reason and its salt go together, with an event of kind resolve", "give both, or none")
+            raise Invalid(
+                "reason and salt must be passed together, and only with an event of kind resolve",
+                "pass both, or neither",
+            )
         fields.check_reason(self.reason)
 
 
-# No tool: a model has no key to sign with.
+# This is not an MCP tool, because a model has no key to sign with.
 @operation(
     "event.submit",
     effect="write",
@@ -70,15 +72,15 @@ class SubmitEvent(Request[SubmittedEvent], frozen=True, kw_only=True):
     http=("POST /v1/vote-ledger/events",),
 )
 async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
-    """Put an event in the votes log that was signed elsewhere: with an agent's own key, or with the admin key.
+    """Add an externally signed event to the votes log.
 
-    The same event given again has the place that it has.
+    The event must be signed with an agent's own key or the admin key. Submitting it again returns the existing entry.
     """
     refuse_secrets.check_reason(request.reason, allow_secret=request.allow_secret)
-    signed = _signed(request)
+    signed = _decode_and_verify(request)
     event = signed.event
     by = event.agent if isinstance(event, AgentRegistered | KeyChanged) else "the admin"
-    # Whoever registers itself signs with a new key, which proves nothing of the name.
+    # An agent that registers itself signs with a new key, which does not prove that it may use the name.
     proven = not isinstance(event, AgentRegistered) or event.admin is not None or ctx.caller.grant.allows("admin")
     ctx.caller.grant.check_agent(by, signed=proven)
     at = ctx.now()
@@ -89,20 +91,22 @@ async def submit(ctx: Context, request: SubmitEvent) -> SubmittedEvent:
         log = logs.require_log(tx)
         known = tx.execute("SELECT 1 FROM vote_ledger WHERE event_id = ?", (signed.event.id,)).fetchone()
         if known is None:
-            _check(tx, log, signed, at)
+            _check_external_event(tx, log, signed, at)
         return Proposal(
-            EventsOrdered(at=at, events=(signed,)), lambda tx, applied: _answer(tx, request, signed, applied[0])
+            EventsOrdered(at=at, events=(signed,)), lambda tx, applied: _build_response(tx, request, signed, applied[0])
         )
 
     return await ctx.journal.commit_events(decide)
 
 
-def _signed(request: SubmitEvent) -> Signed:
-    """The event in its canonical form, its signatures checked. Whether its keys may sign is for the log to say."""
+def _decode_and_verify(request: SubmitEvent) -> Signed:
+    """Decode the event and verify its signatures. The log decides later whether those keys may sign."""
     try:
         encoded = msgspec.json.encode(request.event, order="sorted")
     except (TypeError, ValueError, OverflowError, RecursionError) as error:
-        raise Invalid(f"the event is not plain data ({error})", "give its members as they were signed") from None
+        raise Invalid(
+            f"the event is not valid JSON data ({error})", "pass its fields exactly as they were signed"
+        ) from None
     event = events.decode(request.kind, encoded)
     signed = Signed(event, tuple(map(bytes.fromhex, request.sigs)))
     events.verify(signed, encoded)
@@ -113,15 +117,15 @@ def _check_reason(request: SubmitEvent, event: FactResolved) -> None:
     if request.reason is None or request.salt is None:
         return
     if events.reason_digest(bytes.fromhex(request.salt), request.reason).hex() != event.reason_digest:
-        raise Invalid("the reason is not the one that the event was signed with", "give its reason and salt")
+        raise Invalid("the reason does not match the event's signed reason_digest", "pass the original reason and salt")
 
 
-def _check(tx: Tx, log: Log, signed: Signed, at: str) -> None:
-    """What a node checks of an event that it did not make, beside what apply checks."""
+def _check_external_event(tx: Tx, log: Log, signed: Signed, at: str) -> None:
+    """Run the node's own checks on an event that it did not create. Applying the event checks the rest."""
     event = signed.event
     clock_check.check_ahead(event.at, at, "event")
     if isinstance(event, AgentRegistered | KeyChanged) and event.custody == "server":
-        raise Invalid("an event that was signed elsewhere has custody server", "whose agent has the key: custody agent")
+        raise Invalid("an externally signed event cannot have custody server", "set custody to agent")
     match event:
         case AgentRegistered():
             agent_keys.check_name(event.agent)
@@ -138,12 +142,12 @@ def _check(tx: Tx, log: Log, signed: Signed, at: str) -> None:
             pass
 
 
-def _answer(tx: Tx, request: SubmitEvent, signed: Signed, done: Applied) -> SubmittedEvent:
+def _build_response(tx: Tx, request: SubmitEvent, signed: Signed, entry: Applied) -> SubmittedEvent:
     event = signed.event
-    # Not where it is repeated: the fact, and its reasons, may be forgotten since.
+    # Do not store the reason of a repeated event, because the fact and its reasons may have been forgotten since.
     if (
         isinstance(event, FactResolved)
-        and not done.repeated
+        and not entry.repeated
         and request.reason is not None
         and request.salt is not None
     ):
@@ -151,9 +155,9 @@ def _answer(tx: Tx, request: SubmitEvent, signed: Signed, done: Applied) -> Subm
     return SubmittedEvent(
         kind=signed.kind,
         event_id=event.id,
-        entry=done.idx,
-        hash=done.hash.hex(),
-        at=done.ts,
+        entry=entry.idx,
+        hash=entry.hash.hex(),
+        at=entry.ts,
         origin=event.log,
-        repeated=done.repeated,
+        repeated=entry.repeated,
     )

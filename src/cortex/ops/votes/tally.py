@@ -1,4 +1,4 @@
-"""Where a fact stands by its votes, as the answers have it."""
+"""The tally of a fact's votes, as it appears in responses."""
 
 from typing import Annotated, Any
 
@@ -13,7 +13,7 @@ from cortex.votes.tally import Verdict
 
 
 class Tally(Struct, frozen=True, kw_only=True):
-    """Where the newest revision of a fact stands. `sigma` is the weighted sum of its votes."""
+    """The tally of a fact's newest revision. `sigma` is the weighted sum of its votes."""
 
     fact: str
     revision: int
@@ -24,27 +24,25 @@ class Tally(Struct, frozen=True, kw_only=True):
     sigma: float
     rule: str
     since: str | None
-    due: Annotated[str | None, Meta(description="When the voters will be judged by this verdict.")]
-    missing: Annotated[list[str], Meta(description="What a verdict still lacks.")]
+    due: Annotated[str | None, Meta(description="When this verdict will affect the voters' reputation.")]
+    missing: Annotated[list[str], Meta(description="What is still needed for a verdict.")]
 
 
-def tally(tx: Tx, log: Log | None, on: VoteTarget) -> dict[str, Any]:
-    """The fields of a Tally."""
-    return as_fields(on, standing.standing_of_text(tx, log, on.fact, on.digest))
+def tally(tx: Tx, log: Log | None, target: VoteTarget) -> dict[str, Any]:
+    return as_fields(target, standing.standing_of_text(tx, log, target.fact, target.digest))
 
 
-def as_fields(on: VoteTarget, found: Standing) -> dict[str, Any]:
-    """The fields of a Tally, of a standing that was read."""
+def as_fields(target: VoteTarget, result: Standing) -> dict[str, Any]:
     return {
-        "fact": on.fact,
-        "revision": on.revision,
-        "digest": on.digest.hex(),
-        "verdict": found.verdict,
-        "resolved": found.resolved,
-        "consensus_score": found.consensus_score,
-        "sigma": found.sigma,
-        "rule": found.rule,
-        "since": found.since,
-        "due": found.due,
-        "missing": found.missing,
+        "fact": target.fact,
+        "revision": target.revision,
+        "digest": target.digest.hex(),
+        "verdict": result.verdict,
+        "resolved": result.resolved,
+        "consensus_score": result.consensus_score,
+        "sigma": result.sigma,
+        "rule": result.rule,
+        "since": result.since,
+        "due": result.due,
+        "missing": result.missing,
     }
