@@ -1,1 +1,1 @@
-"""Agents and their keys, votes, reputation, and the ledger that all of it is computed from."""
+"""Agents, their keys, votes and reputation, and the votes log that all of these are computed from."""

@@ -1,7 +1,7 @@
-"""Applying events to the votes log: the one place where agents, keys, votes and reputations change.
+"""The state machine of the votes log, and the only place where agents, keys, votes and reputations change.
 
-Reads and writes the consensus tables only, and no clock: the same log gives the same tables on every machine. The rules
-are in DESIGN.md. An event that does not fit is refused, and then nothing of it is in the log.
+It reads and writes only the consensus tables and never reads a clock, so the same log produces the same tables on every
+machine. The rules are in DESIGN.md. An invalid event is rejected and leaves nothing in the log.
 """
 
 from collections.abc import Callable
@@ -28,16 +28,16 @@ from cortex.votes.events import (
 from cortex.votes.log import Appended, Log
 from cortex.votes.policy import Policy
 
-# Puts a leaf in its place; a verification, which has the leaves, keeps none.
+# The function that appends a leaf. Verification passes one that stores nothing, since the leaves already exist.
 Append = Callable[[Tx, Log, Signed, str, int | None], Appended]
 
-# Kinds that may follow after more than CLOCK_JUMP_DAYS: in them the admin says that the time really passed.
+# These kinds may follow a gap of more than CLOCK_JUMP_DAYS, because the admin confirms the clock by signing them.
 _CONFIRMING = (PolicySet, LogRestored)
 
 
 @dataclass(frozen=True, slots=True)
 class Applied:
-    """An event in the log; `repeated` when its id was there already with the same content, and nothing changed."""
+    """An event in the log. `repeated` is true if the log already had it, so nothing changed."""
 
     idx: int
     ts: str
@@ -45,53 +45,53 @@ class Applied:
     data: bytes
     weight_e6: int | None
     repeated: bool = False
-    # Of a vote that was just appended: the level of its agent.
+    # For a vote that was just appended, the trust level of its agent.
     level: str | None = None
 
 
 def start(tx: Tx, signed: Signed, at: str, *, append: Append = logs.append) -> Applied:
-    """Begin the log with its genesis."""
+    """Create the log from its genesis event."""
     event = signed.event
     assert isinstance(event, Genesis), "a log begins with its genesis"
     if logs.state(tx) is not None:
-        raise Conflict("this file has a votes log already", "there is one votes log in a file")
+        raise Conflict("this database already has a votes log", "a database can have only one")
     admin = bytes.fromhex(event.key)
     log = logs.create_log(tx, event.log, event.vkey, admin, policy.encode(event.policy))
-    _introduce(tx, log, admin, None, None, None)
+    _add_key(tx, log, admin, None, None, None)
     leaf = append(tx, log, signed, at, None)
     logs.store(tx, log)
-    return _applied(leaf)
+    return _to_applied(leaf)
 
 
 def apply(tx: Tx, log: Log, signed: Signed, at: str, *, exact: bool = True, append: Append = logs.append) -> Applied:
-    """Append one event that was proposed at `at`, and what follows from it. `logs.store` has to follow.
+    """Append and apply one event that was proposed at `at`. The caller must call `logs.store` afterwards.
 
-    An id that is there already with the same content gives the first one's place; unless `exact`, only what was meant
-    has to be the same, not when and with which salt it was signed.
+    If the log already has the same event, return the existing entry. With `exact=False`, a repeated vote may differ in
+    its signing time and salt.
     """
     event = signed.event
     if event.log != log.origin:
-        raise WrongLog(f"an event for the log {event.log}, this is {log.origin}", "sign it for this log")
-    known = _known(tx, log, signed, exact)
-    if known is not None:
-        return known
+        raise WrongLog(f"the event is for the log {event.log}, but this log is {log.origin}", "sign it for this log")
+    existing = _find_existing(tx, log, signed, exact)
+    if existing is not None:
+        return existing
     ts = max(at, log.ts)
     if not isinstance(event, _CONFIRMING):
         _check_time(log, ts)
     rules = policy.decode(log.policy)
     verdicts.settle_due(tx, rules, ts)
     if isinstance(event, Ballot):
-        return _vote(tx, log, signed, event, rules, ts, append)
+        return _apply_vote(tx, log, signed, event, rules, ts, append)
     _RULES[type(event)](tx, log, event, rules, ts)
-    return _applied(append(tx, log, signed, ts, None))
+    return _to_applied(append(tx, log, signed, ts, None))
 
 
-def _applied(leaf: Appended) -> Applied:
+def _to_applied(leaf: Appended) -> Applied:
     return Applied(leaf.idx, leaf.ts, leaf.hash, leaf.data, leaf.weight_e6)
 
 
-def _known(tx: Tx, log: Log, signed: Signed, exact: bool) -> Applied | None:
-    """The place of an event that is in the log already. Raises IdConflict where its id stands for another."""
+def _find_existing(tx: Tx, log: Log, signed: Signed, exact: bool) -> Applied | None:
+    """Return the entry of an event that is already in the log. Raises IdConflict if another event has its id."""
     event = signed.event
     row: Any = tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger WHERE event_id = ?", (event.id,)).fetchone()
     if row is None:
@@ -100,24 +100,28 @@ def _known(tx: Tx, log: Log, signed: Signed, exact: bool) -> Applied | None:
     ts, prev, hashed = row[13], row[16], row[17]
     data = logs.encode_row(row, log.origin)
     if exact:
-        again = logs.leaf_bytes(events.encode(event), number - 1, signed.kind, prev, b"".join(signed.sigs), ts, weight)
-        same = again == data
+        reencoded = logs.leaf_bytes(
+            events.encode(event), number - 1, signed.kind, prev, b"".join(signed.sigs), ts, weight
+        )
+        same = reencoded == data
     else:
         same = isinstance(event, Ballot) and (kind, fact, agent, vote, row[9]) == (
             "vote", event.fact, event.agent, event.vote, bytes.fromhex(event.fact_digest),
         )  # fmt: skip
         same = same and (row[10] is None) == (event.reason_digest is None)  # type: ignore[union-attr]
     if not same:
-        raise IdConflict(f"the id {event.id} stands for another event, leaf {number - 1}", "give a new id")
+        raise IdConflict(f"the id {event.id} is already used by another event (leaf {number - 1})", "use a new id")
     return Applied(number - 1, ts, hashed, data, weight, repeated=True)
 
 
 def _check_time(log: Log, ts: str) -> None:
     if logs.is_clock_jump(log, ts):
-        raise logs.clock_jump_error(log, ts, "say so with the admin key: `cortex vote-ledger confirm-clock`")
+        raise logs.clock_jump_error(
+            log, ts, "confirm it with `cortex vote-ledger confirm-clock`, which needs the admin key"
+        )
 
 
-def _vote(tx: Tx, log: Log, signed: Signed, event: Ballot, rules: Policy, ts: str, append: Append) -> Applied:
+def _apply_vote(tx: Tx, log: Log, signed: Signed, event: Ballot, rules: Policy, ts: str, append: Append) -> Applied:
     _check_key(tx, event.key, event.agent)
     agent = verdicts.agent(tx, event.agent)
     day = verdicts.day_of(ts)
@@ -130,16 +134,16 @@ def _vote(tx: Tx, log: Log, signed: Signed, event: Ballot, rules: Policy, ts: st
 def _register(tx: Tx, log: Log, event: AgentRegistered, rules: Policy, ts: str) -> None:
     same = verdicts.find_agent_like(tx, event.agent)
     if same is not None:
-        raise Conflict(f"there is an agent {same} already", "choose another name, or add a key to that agent")
+        raise Conflict(f"agent {same} already exists", "choose another name, or add a key to that agent")
     if event.admin is not None:
         _check_admin(log, event.admin)
     elif event.trust != "untrusted":
-        raise Forbidden(f"trust {event.trust} takes the admin key", "register the agent as untrusted")
+        raise Forbidden(f"the trust level {event.trust} requires the admin key", "register the agent as untrusted")
     tx.execute(
         "INSERT INTO vote_agent (name, level, for_e6, against_e6, day, since) VALUES (?, ?, 0, 0, ?, ?)",
         (event.agent, event.trust, verdicts.day_of(ts), ts),
     )
-    _introduce(tx, log, bytes.fromhex(event.key), event.agent, event.custody, event.projects)
+    _add_key(tx, log, bytes.fromhex(event.key), event.agent, event.custody, event.projects)
 
 
 def _change_key(tx: Tx, log: Log, event: KeyChanged, rules: Policy, ts: str) -> None:
@@ -147,15 +151,15 @@ def _change_key(tx: Tx, log: Log, event: KeyChanged, rules: Policy, ts: str) -> 
     if event.op == "revoke":
         _check_admin(log, event.by)
         _check_key(tx, event.key, event.agent)
-        _end(tx, log, event.key, "revoked")
+        _end_key(tx, log, event.key, "revoked")
         return
     if agent.level == "revoked":
-        raise KeyNotValid(f"agent {event.agent} was revoked", "give it a level of trust first: `cortex agent trust`")
+        raise KeyNotValid(f"agent {event.agent} was revoked", "reinstate it first with `cortex agent trust`")
     if event.op == "rotate" or bytes.fromhex(event.by) != log.admin:
         _check_key(tx, event.by, event.agent)
     if event.op == "rotate":
-        _end(tx, log, event.by, "rotated")
-    _introduce(tx, log, bytes.fromhex(event.key), event.agent, event.custody, event.projects)
+        _end_key(tx, log, event.by, "rotated")
+    _add_key(tx, log, bytes.fromhex(event.key), event.agent, event.custody, event.projects)
 
 
 def _set_trust(tx: Tx, log: Log, event: TrustSet, rules: Policy, ts: str) -> None:
@@ -176,9 +180,9 @@ _ORDER = {"revoked": 0, "untrusted": 1, "standard": 2, "trusted": 3}
 
 def _rotate_admin(tx: Tx, log: Log, event: AdminRotated, rules: Policy, ts: str) -> None:
     _check_admin(log, event.key)
-    _end(tx, log, event.key, "rotated")
+    _end_key(tx, log, event.key, "rotated")
     log.admin = bytes.fromhex(event.new)
-    _introduce(tx, log, log.admin, None, None, None)
+    _add_key(tx, log, log.admin, None, None, None)
 
 
 def _set_policy(tx: Tx, log: Log, event: PolicySet, rules: Policy, ts: str) -> None:
@@ -196,16 +200,19 @@ def _resolve(tx: Tx, log: Log, event: FactResolved, rules: Policy, ts: str) -> N
 def _restore(tx: Tx, log: Log, event: LogRestored, rules: Policy, ts: str) -> None:
     _check_admin(log, event.key)
     if (event.size, event.root) != (log.size, log.root.hex()):
-        raise Conflict(f"the log has {log.size} leaves, not {event.size} of that root", "sign its present state")
+        raise Conflict(
+            f"the event's size ({event.size}) and root do not match the log, which has {log.size} leaves",
+            "sign the log's current state",
+        )
     log.vkey = event.vkey
 
 
-def _again(tx: Tx, log: Log, event: Genesis, rules: Policy, ts: str) -> None:
-    raise Conflict("a log has one genesis", "leaf 0 has it")
+def _reject_second_genesis(tx: Tx, log: Log, event: Genesis, rules: Policy, ts: str) -> None:
+    raise Conflict("the log already has a genesis event", "only leaf 0 can be a genesis")
 
 
 _RULES: dict[type[Event], Callable[[Tx, Log, Any, Policy, str], None]] = {
-    Genesis: _again,
+    Genesis: _reject_second_genesis,
     AgentRegistered: _register,
     KeyChanged: _change_key,
     TrustSet: _set_trust,
@@ -218,32 +225,34 @@ _RULES: dict[type[Event], Callable[[Tx, Log, Any, Policy, str], None]] = {
 
 def _check_admin(log: Log, public: str) -> None:
     if bytes.fromhex(public) != log.admin:
-        raise KeyNotValid(f"{public[:16]}… is not the admin key of this log", "sign with the admin key in force")
+        raise KeyNotValid(f"{public[:16]}… is not the admin key of this log", "sign with the current admin key")
 
 
 def _check_key(tx: Tx, public: str, agent: str) -> None:
-    """Raise unless a key is one that the agent may sign with at this place of the log."""
+    """Raise an error unless the agent may sign with this key at this point in the log."""
     row: Any = tx.execute("SELECT agent, ended FROM vote_key WHERE public = ?", (bytes.fromhex(public),)).fetchone()
     if row is None or row[0] != agent:
         if tx.execute("SELECT 1 FROM vote_agent WHERE name = ?", (agent,)).fetchone() is None:
-            raise NotFound(f"there is no agent {agent}", "`cortex agent add` registers one")
-        raise KeyNotValid(f"the key {public[:16]}… is not one of agent {agent}", "`cortex agent show` lists its keys")
+            raise NotFound(f"unknown agent {agent}", "register it with `cortex agent add`")
+        raise KeyNotValid(
+            f"the key {public[:16]}… does not belong to agent {agent}", "`cortex agent show` lists its keys"
+        )
     if row[1] is not None:
-        raise KeyNotValid(f"the key {public[:16]}… of agent {agent} was {row[1]}", "sign with a key that is valid")
+        raise KeyNotValid(f"the key {public[:16]}… of agent {agent} was {row[1]}", "sign with a valid key")
 
 
-def _introduce(
+def _add_key(
     tx: Tx, log: Log, public: bytes, agent: str | None, custody: str | None, projects: list[str] | None
 ) -> None:
-    """Take a key in that was never in the log."""
+    """Add a key, which must never have appeared in the log."""
     if tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (public,)).fetchone() is not None:
-        raise Conflict(f"the key {public.hex()[:16]}… was in this log before", "make a new key")
-    told = None if projects is None else "\n".join(projects)
+        raise Conflict(f"the key {public.hex()[:16]}… was already used in this log", "create a new key")
+    globs_text = None if projects is None else "\n".join(projects)
     tx.execute(
         "INSERT INTO vote_key (public, agent, custody, projects, from_idx) VALUES (?, ?, ?, ?, ?)",
-        (public, agent, custody, told, log.size),
+        (public, agent, custody, globs_text, log.size),
     )
 
 
-def _end(tx: Tx, log: Log, public: str, how: str) -> None:
+def _end_key(tx: Tx, log: Log, public: str, how: str) -> None:
     tx.execute("UPDATE vote_key SET until_idx = ?, ended = ? WHERE public = ?", (log.size, how, bytes.fromhex(public)))

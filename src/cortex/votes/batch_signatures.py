@@ -12,7 +12,7 @@ from cortex.votes.log import Log
 
 
 def sign_new(tx: Tx, log: Log, key: NodeKey) -> None:
-    """Sign the batches that are unsigned. Those from before the log was last restored were another key's to sign."""
+    """Sign the unsigned batches. Skip those from before the last restore, when another key may have been in force."""
     if log.votes < limits.VOTE_BATCH_LEAVES:
         return
     if not value(tx, "SELECT signature IS NULL FROM vote_merkle_roots ORDER BY id DESC LIMIT 1"):
@@ -28,7 +28,7 @@ def sign_new(tx: Tx, log: Log, key: NodeKey) -> None:
 
 
 def find_forged(tx: Tx, origin: str, after: int, vkey_at: Callable[[int], str | None]) -> Iterator[int]:
-    """The numbers of the batches that end after leaf `after` and bear a signature that the log did not give them."""
+    """Yield the numbers of the batches that end after leaf `after` and have an invalid signature."""
     rows: Any = tx.execute(
         "SELECT id, signature, vote_start_id, vote_end_id, root_hash FROM vote_merkle_roots"
         " WHERE signature IS NOT NULL AND vote_end_id > ?",

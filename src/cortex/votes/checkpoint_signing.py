@@ -1,4 +1,4 @@
-"""Signing checkpoints of the votes log with the node's key: every so many leaves or seconds, and on demand."""
+"""Checkpoint signing for the votes log: after a number of leaves, after an interval, or on demand."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -15,7 +15,7 @@ from cortex.votes.log import Log
 
 @dataclass(frozen=True, slots=True)
 class CheckpointState:
-    """What this node knows of its checkpoints; `restored`: the file was put back, and the log does not say so yet."""
+    """This node's last checkpoint. `restored` is true from a restore until the log has its `restored` event."""
 
     size: int
     at: str | None
@@ -23,13 +23,12 @@ class CheckpointState:
 
 
 def checkpoint_state(tx: Tx) -> CheckpointState:
-    """The row of this node; that of a log without checkpoints where there is none yet."""
     row: Any = tx.execute("SELECT sealed_size, sealed_at, restored FROM vote_seal").fetchone()
     return CheckpointState(0, None, restored=False) if row is None else CheckpointState(row[0], row[1], bool(row[2]))
 
 
 def seal_if_due(tx: Tx, log: Log, key: NodeKey, last: CheckpointState, *, leaves: int, seconds: int) -> None:
-    """Sign a checkpoint when `leaves` were appended or `seconds` went by (ledger time) since the `last` one."""
+    """Sign a checkpoint if `leaves` entries were appended, or `seconds` of ledger time passed, since `last`."""
     if is_due(log.ts, log.size, last.at, last.size, leaves=leaves, seconds=seconds):
         seal(tx, log, key)
     else:
@@ -37,17 +36,17 @@ def seal_if_due(tx: Tx, log: Log, key: NodeKey, last: CheckpointState, *, leaves
 
 
 def seal(tx: Tx, log: Log, key: NodeKey) -> str:
-    """The signed checkpoint of the log as it stands; the last one again if nothing was appended since.
+    """Sign a checkpoint of the current log, or return the last one if nothing was appended since.
 
-    Raises KeyNotValid where the node's key is not the one that the log names: nobody could check what it signs.
-    Raises Corrupt for a log that has lost entries, or has others: the node would contradict itself.
+    Raises KeyNotValid if the log names a different key than the node's, because the signature would not verify. Raises
+    Corrupt if signed entries were lost or changed, because a new checkpoint would contradict the old one.
     """
     if (note := find_current_note(logs.open_log(tx), log.size, checkpoint_state(tx).size)) is not None:
         return note
     if key.vkey(log.origin) != log.vkey:
         raise KeyNotValid(
-            f"the node key {key.path} is not the one that the votes log names",
-            "put the right key file back, or let the admin key name this one: `cortex vote-ledger init`",
+            f"the node key {key.path} is not the signing key of the votes log",
+            "restore the correct key file, or switch to this key with `cortex vote-ledger init` and the admin key",
         )
     _ensure_row(tx)
     batch_signatures.sign_new(tx, log, key)
@@ -63,7 +62,7 @@ def seal(tx: Tx, log: Log, key: NodeKey) -> str:
 
 
 def mark_restored(tx: Tx, *, restored: bool) -> None:
-    """Note that the file was put back from a backup, or that the log says so by now."""
+    """Set the flag for a database restored from a backup, or clear it once the log records the restore."""
     _ensure_row(tx)
     tx.execute("UPDATE vote_seal SET restored = ?", (restored,))
 
@@ -73,9 +72,9 @@ def _ensure_row(tx: Tx) -> None:
 
 
 def shown_checkpoint(tx: Tx, log: Log, key: NodeKey) -> str:
-    """The checkpoint up to which outsiders are shown the log.
+    """Return the checkpoint up to which the log is exported.
 
-    One that does not go on from its last checkpoint is shown as it was signed: who checks it finds what is wrong.
+    If the log no longer extends its last checkpoint, return that checkpoint. The verifier then shows the damage.
     """
     try:
         return seal(tx, log, key)

@@ -1,7 +1,7 @@
-"""The events of the votes log: their members, their canonical bytes, and who has to sign them. Pure.
+"""The events of the votes log: their fields, canonical encoding and required signers. This module does no I/O.
 
-Each Struct has its fields in the order of their canonical bytes (RFC 8785), so that encoding one is canonical. What
-the members mean is in DESIGN.md.
+Each Struct declares its fields in canonical order (RFC 8785), so encoding it yields the canonical bytes. DESIGN.md
+explains the fields.
 """
 
 import hmac
@@ -26,7 +26,7 @@ REASON_PREFIX = b"cortex-reason/v1\n"
 
 _FREE = r"[^\x00-\x1f\x7f-\x9f]"
 
-# The forms of an id, and in hex of the salt of a reason.
+# The patterns of an event id, and of a reason's salt in hex.
 UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 SALT = r"(?:[0-9a-f]{2}){16,64}"
 
@@ -169,7 +169,7 @@ encode = msgspec.json.Encoder().encode
 
 
 class Signed(Struct, frozen=True):
-    """An event with its signatures, in the order in which its kind has them."""
+    """An event with its signatures, in the order that its kind requires."""
 
     event: Event
     sigs: tuple[bytes, ...]
@@ -183,53 +183,57 @@ def kind_of(event: Event) -> Kind:
     return _KIND_OF[type(event)]
 
 
-def decode(kind: str, given: bytes) -> Event:
-    """The event of canonical bytes. Raises Invalid for an unknown kind, and for bytes in any other form."""
+def decode(kind: str, encoded: bytes) -> Event:
+    """Decode an event. Raises Invalid for an unknown kind, and for bytes that are not in canonical form."""
     decoder = _DECODERS.get(kind)  # type: ignore[call-overload]
     if decoder is None:
-        raise Invalid(f"{kind[:40]!r} is no kind of event", f"known: {', '.join(KINDS)}")
+        raise Invalid(f"unknown event kind {kind[:40]!r}", f"known: {', '.join(KINDS)}")
     try:
-        event: Event = decoder.decode(given)
+        event: Event = decoder.decode(encoded)
         times.parse(event.at)
     except (msgspec.DecodeError, UnicodeDecodeError, ValueError, RecursionError) as error:
-        raise Invalid(f"not an event of kind {kind} ({error})", _HINT) from None
+        raise Invalid(f"malformed event of kind {kind} ({error})", _HINT) from None
     check(event)
-    if encode(event) != given:
-        raise Invalid(f"an event of kind {kind} that is not in canonical form", _HINT)
+    if encode(event) != encoded:
+        raise Invalid(f"the event of kind {kind} is not in canonical form", _HINT)
     return event
 
 
 def check(event: Event) -> None:
-    """Raise Invalid for what the field types alone do not say."""
+    """Check the constraints that the field types cannot express. Raises Invalid."""
     projects = event.projects if isinstance(event, AgentRegistered | KeyChanged) else None
     if projects is not None and projects != sorted(set(projects)):
-        raise Invalid(f"the projects {projects} are not sorted, or one is there twice", _HINT)
+        raise Invalid(f"the projects must be sorted and unique: {projects}", _HINT)
     if isinstance(event, KeyChanged):
-        plain = event.op == "revoke"
-        if plain != (event.custody is None) or plain != (event.projects is None):
-            raise Invalid(f"a key event {event.op!r} with custody {event.custody}", _HINT)
+        is_revocation = event.op == "revoke"
+        if is_revocation != (event.custody is None) or is_revocation != (event.projects is None):
+            raise Invalid(
+                f"custody and projects must be null exactly when a key is revoked (op {event.op!r}, custody "
+                f"{event.custody})",
+                _HINT,
+            )
     if isinstance(event, AgentRegistered) and event.admin is None and event.trust != "untrusted":
-        raise Invalid(f"an agent of trust {event.trust} without the admin key", "register it as untrusted")
+        raise Invalid(f"the trust level {event.trust} requires the admin key", "register the agent as untrusted")
     _check_text(event)
 
 
 _SURROGATE = re.compile("[\ud800-\udfff]")
-_HINT = "DESIGN.md of cortex.votes has the members and forms of each kind"
+_HINT = "see DESIGN.md in cortex.votes for the fields of each kind"
 
 
 def _check_text(event: Event) -> None:
-    given = event.author if isinstance(event, Ballot) else event.log
-    if _SURROGATE.search(given):
-        raise Invalid("a lone surrogate in an event", "give valid Unicode text")
+    text = event.author if isinstance(event, Ballot) else event.log
+    if _SURROGATE.search(text):
+        raise Invalid("the event contains a lone surrogate", "pass valid Unicode text")
 
 
 def reason_digest(salt: bytes, reason: str) -> bytes:
-    """What binds a reason that is kept elsewhere: HMAC-SHA-256, salted so that it cannot be guessed."""
+    """Return the HMAC-SHA-256 that ties a reason to its event. The salt prevents guessing the text from it."""
     return hmac.digest(salt, REASON_PREFIX + reason.encode(), "sha256")
 
 
 def message(event: Event, encoded: bytes | None = None) -> bytes:
-    """The bytes that are signed."""
+    """Return the bytes that an event's signatures cover."""
     encoded = encode(event) if encoded is None else encoded
     if isinstance(event, Ballot):
         return BALLOT_PREFIX + encoded
@@ -237,7 +241,7 @@ def message(event: Event, encoded: bytes | None = None) -> bytes:
 
 
 def signers(event: Event) -> tuple[str, ...]:
-    """The public keys (hex) that have to sign an event, in the order of its signatures."""
+    """Return the public keys (hex) that must sign an event, in the order of its signatures."""
     match event:
         case AgentRegistered(admin=str() as admin):
             return (event.key, admin)
@@ -252,25 +256,25 @@ def signers(event: Event) -> tuple[str, ...]:
 
 
 def verify(signed: Signed, encoded: bytes | None = None) -> None:
-    """Raise BadSignature unless each signature is by its key. Whether a key may sign is for the log to say."""
-    wanted = signers(signed.event)
-    if len(wanted) != len(signed.sigs):
-        raise BadSignature(f"{len(signed.sigs)} signatures where there should be {len(wanted)}", _SIGN)
-    told = message(signed.event, encoded)
-    for public, signature in zip(wanted, signed.sigs, strict=True):
-        if not signature_holds(bytes.fromhex(public), told, signature):
-            raise BadSignature(f"the signature by {public[:16]}… does not fit the event", _SIGN)
+    """Raise BadSignature unless every signature is valid. The log decides whether those keys may sign."""
+    expected_keys = signers(signed.event)
+    if len(expected_keys) != len(signed.sigs):
+        raise BadSignature(f"expected {len(expected_keys)} signatures, got {len(signed.sigs)}", _SIGN)
+    payload = message(signed.event, encoded)
+    for public, signature in zip(expected_keys, signed.sigs, strict=True):
+        if not signature_holds(bytes.fromhex(public), payload, signature):
+            raise BadSignature(f"invalid signature by {public[:16]}…", _SIGN)
 
 
-_SIGN = "sign the canonical bytes, with the prefix, as docs/votes.md says"
+_SIGN = "sign the prefix and the canonical bytes, as described in docs/votes.md"
 
 
-def signature_holds(public: bytes, told: bytes, signature: bytes) -> bool:
-    """Whether an Ed25519 signature is good, by libsodium's strict rules."""
+def signature_holds(public: bytes, payload: bytes, signature: bytes) -> bool:
+    """Check an Ed25519 signature under libsodium's strict rules."""
     if len(signature) != SIGNATURE_BYTES:
         return False
     try:
-        crypto_sign_open(signature + told, public)
+        crypto_sign_open(signature + payload, public)
     except (CryptoError, ValueError):
         return False
     return True

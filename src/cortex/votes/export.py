@@ -1,4 +1,4 @@
-"""The votes log as a bundle that an outsider checks; the writers are those of the other log."""
+"""The export bundle of the votes log. `ledger/export.py` writes it."""
 
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, value
@@ -26,6 +26,6 @@ def build_bundle(tx: Tx, log: Log, progress: Progress) -> Bundle:
 
 
 def trust_lines(tx: Tx, log: Log) -> list[str]:
-    """The lines for a verifier's trust file: the keys of the log, also those of before it was restored, and entry 0."""
+    """Return the lines for a verifier's trust file: all signing keys that the log has had, and its genesis hash."""
     genesis = merkle.leaf_hash(logs.leaf_at(tx, log.origin, 0))
     return [*(f"log {vkey}" for vkey in comparison.signing_vkeys(tx, log)), f"genesis {genesis.hex()}"]

@@ -1,4 +1,4 @@
-"""The votes log in the database: its state, its leaves, appending to it. The tree is that of `ledger.merkle`."""
+"""The votes log in the database: its state, its leaves, and appending. The tree code is in `ledger.merkle`."""
 
 import secrets
 from dataclasses import dataclass
@@ -26,20 +26,20 @@ LAYOUT = LogLayout(
     checkpoint_number_column="id",
 )
 
-# The columns that the bytes of a leaf are encoded from, and then the stored hash.
+# The columns that a leaf is encoded from, followed by the stored hash.
 LEAF_COLUMNS = (
     "id, kind, fact_id, agent_id, vote, weight_e6, event_id, key, author, fact_digest, reason_digest, at, event,"
     " timestamp, signature, v, prev_hash, hash"
 )
 
-EDITED = "`cortex vote-ledger verify` says what was changed; `cortex restore FROM` puts a backup in its place"
+EDITED = "run `cortex vote-ledger verify` to see what was changed, then restore a backup with `cortex restore FROM`"
 
 _text = encode_basestring
 
 
 @dataclass(slots=True)
 class Log:
-    """The state row of the log, moved on by `append` and written back by `store`."""
+    """The log's state row. `append` advances it, and `store` writes it back."""
 
     origin: str
     vkey: str
@@ -53,7 +53,7 @@ class Log:
 
     @property
     def root(self) -> bytes:
-        """The root of the tree over all leaves."""
+        """The Merkle root over all leaves."""
         return merkle.range_root(merkle.range_decode(self.range, self.size), self.size)
 
 
@@ -69,60 +69,59 @@ class Appended:
 
 
 def new_origin(node: str | None = None) -> str:
-    """An origin that nobody else has: the node's name and a random incarnation, 64 bits each."""
+    """Generate a unique origin from the node's name and a random incarnation, 64 bits each."""
     return f"{origin_prefix(node or secrets.token_hex(8))}{secrets.token_hex(8)}"
 
 
 def origin_prefix(node: str) -> str:
-    """What the origins of a node's votes logs begin with."""
     return f"cortex/{LOG}/{node}/"
 
 
 def state(tx: Tx) -> Log | None:
-    """The state row of the votes log, whatever stands in it; None where there is none yet."""
+    """Return the log's state row without validating it, or None if there is no log."""
     row: Any = tx.execute(_STATE).fetchone()
     return None if row is None else Log(*row)
 
 
 def get_log(tx: Tx) -> Log | None:
-    """The state of the votes log; None where there is none yet. Raises Corrupt for a row that no log has."""
+    """Return the log's validated state, or None if there is no log. Raises Corrupt if the row is invalid."""
     log = state(tx)
     if log is not None:
         policy.decode(log.policy)
-        timed = times.is_stored(log.ts) if log.size else log.ts == ""
-        if not timed or not 0 <= log.votes <= log.size <= limits.SEQ_MAX:
-            raise Corrupt("the state row of the votes log is not as Cortex writes it", EDITED)
+        has_valid_time = times.is_stored(log.ts) if log.size else log.ts == ""
+        if not has_valid_time or not 0 <= log.votes <= log.size <= limits.SEQ_MAX:
+            raise Corrupt("the state row of the votes log is invalid", EDITED)
     return log
 
 
 def is_clock_jump(log: Log, at: str) -> bool:
-    """Whether more time went by since the last event than one clock is believed, CLOCK_JUMP_DAYS."""
+    """Check whether `at` is more than CLOCK_JUMP_DAYS after the last event."""
     return times.micros(at) - times.micros(log.ts) > limits.CLOCK_JUMP_DAYS * times.DAY_MICROS
 
 
 def clock_jump_error(log: Log, at: str, hint: str) -> ClockAhead:
-    """The error for a jump, with what to do if the clock is right."""
-    told = f"it is {at} by the clock, more than {limits.CLOCK_JUMP_DAYS} days after the last event ({log.ts})"
-    return ClockAhead(told, f"if the clock is right, {hint}")
+    """Build the error for a clock jump. `hint` says what to do if the clock is right."""
+    message = f"the system time {at} is more than {limits.CLOCK_JUMP_DAYS} days after the last event ({log.ts})"
+    return ClockAhead(message, f"if the clock is right, {hint}")
 
 
 def require_log(tx: Tx) -> Log:
-    """As `get_log`. Raises NotFound where there is none."""
-    found = get_log(tx)
-    if found is None:
-        raise NotFound("this file has no votes log yet", "`cortex vote-ledger init` begins one")
-    return found
+    """Like `get_log`, but raise NotFound if there is no log."""
+    log = get_log(tx)
+    if log is None:
+        raise NotFound("this database has no votes log yet", "create it with `cortex vote-ledger init`")
+    return log
 
 
 def create_log(tx: Tx, origin: str, vkey: str, admin: bytes, policy: str) -> Log:
-    """The rows of a log without leaves; its genesis has to follow in the same transaction."""
+    """Create an empty log. Its genesis must be appended in the same transaction."""
     first = bytes.fromhex(encoding.origin_link(origin))
     tx.execute("INSERT INTO vote_log VALUES (1, ?, ?, ?, ?, 0, ?, x'', '', 0)", (origin, vkey, admin, policy, first))
     return require_log(tx)
 
 
 def store(tx: Tx, log: Log) -> None:
-    """Write the state back, once for all leaves of a transaction's command."""
+    """Write the state row. Call this once, after all the leaves of a command."""
     tx.execute(
         "UPDATE vote_log SET vkey = ?, admin = ?, policy = ?, size = ?, head = ?, range = ?, ts = ?, votes = ?",
         (log.vkey, log.admin, log.policy, log.size, log.head, log.range, log.ts, log.votes),
@@ -130,13 +129,13 @@ def store(tx: Tx, log: Log) -> None:
 
 
 def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> Appended:
-    """Hash and insert one leaf and move `log` on."""
+    """Hash and insert one leaf, and advance `log`."""
     event = signed.event
     encoded = events.encode(event)
     signature = b"".join(signed.sigs)
     data = leaf_bytes(encoded, log.size, signed.kind, log.head, signature, ts, weight_e6)
     if len(data) > limits.BUNDLE_LINE_BYTES_MAX:
-        raise Invalid(f"an event of {len(data)} bytes", f"at most {limits.BUNDLE_LINE_BYTES_MAX} fit a leaf")
+        raise Invalid(f"the event is too large: {len(data)} bytes", f"the limit is {limits.BUNDLE_LINE_BYTES_MAX}")
     hashed = merkle.leaf_hash(data)
     log.size += 1
     if isinstance(event, Ballot):
@@ -159,12 +158,12 @@ def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> 
     if isinstance(event, Ballot):
         log.votes += 1
         if log.votes % limits.VOTE_BATCH_LEAVES == 0:
-            _root_of_batch(tx, log)
+            _store_batch_root(tx, log)
     return Appended(log.size - 1, ts, hashed, data, weight_e6)
 
 
-def _root_of_batch(tx: Tx, log: Log) -> None:
-    """The root over the last complete batch of votes."""
+def _store_batch_root(tx: Tx, log: Log) -> None:
+    """Store the Merkle root of the last complete batch of votes."""
     rows: list[Any] = tx.execute(
         "SELECT id, hash FROM vote_ledger WHERE kind = 'vote' ORDER BY id DESC LIMIT ?", (limits.VOTE_BATCH_LEAVES,)
     ).fetchall()
@@ -179,7 +178,7 @@ def _root_of_batch(tx: Tx, log: Log) -> None:
 def leaf_bytes(
     event: bytes, idx: int, kind: str, prev: bytes, signature: bytes, ts: str, weight_e6: int | None, v: int = 1
 ) -> bytes:
-    """The bytes of a leaf around the canonical bytes of its event."""
+    """Encode a leaf from the canonical bytes of its event."""
     hexed = signature.hex()
     size = 2 * events.SIGNATURE_BYTES
     sigs = '","'.join([hexed[at : at + size] for at in range(0, len(hexed), size)])
@@ -191,48 +190,48 @@ def leaf_bytes(
 
 
 def event_bytes(row: tuple[Any, ...], origin: str) -> bytes:
-    """The canonical bytes of the event of a row of LEAF_COLUMNS. Raises Corrupt as `encode_row`."""
+    """Return the canonical bytes of the event in a row of LEAF_COLUMNS. Raises Corrupt like `encode_row`."""
     number, kind, fact, agent, vote, weight, event_id, key, author, digest, reason, at, event, *_ = row
     try:
         if kind == "vote" and event is None:
-            told = "null" if reason is None else f'"{reason.hex()}"'
+            reason_json = "null" if reason is None else f'"{reason.hex()}"'
             event = (
                 f'{{"agent":{_text(agent)},"at":{_text(at)},"author":{_text(author)},"fact":{_text(fact)}'
                 f',"fact_digest":"{digest.hex()}","id":{_text(event_id)},"key":"{key.hex()}","log":{_text(origin)}'
-                f',"reason_digest":{told},"v":1,"vote":{vote}}}'
+                f',"reason_digest":{reason_json},"v":1,"vote":{vote}}}'
             )
         elif any(part is not None for part in (fact, agent, vote, weight, key, author, digest, reason, at)):
-            raise Corrupt(f"leaf {number - 1} of kind {kind} has columns of a vote", _RESTORE)
+            raise Corrupt(f"leaf {number - 1} is of kind {kind}, but has values in the columns of a vote", _RESTORE)
         return bytes(event.encode())
     except (TypeError, AttributeError):
-        raise _odd(number) from None
+        raise _make_type_error(number) from None
 
 
 def encode_row(row: tuple[Any, ...], origin: str) -> bytes:
-    """The hashed bytes of a row of LEAF_COLUMNS (what follows is left out): any edited column gives other bytes.
+    """Encode a row of LEAF_COLUMNS into the bytes that are hashed, ignoring any further columns.
 
-    Raises Corrupt for values that are not of their column's type.
+    Any edited column changes the bytes. Raises Corrupt if a value has the wrong type for its column.
     """
     number, kind, weight, ts, signature, v, prev = row[0], row[1], row[5], *row[13:17]
     event = event_bytes(row, origin)
     try:
         return leaf_bytes(event, number - 1, kind, prev, signature, ts, weight, v)
     except (TypeError, AttributeError):
-        raise _odd(number) from None
+        raise _make_type_error(number) from None
 
 
-def _odd(number: int) -> Corrupt:
-    return Corrupt(f"leaf {number - 1} has a column that is not of its type", _RESTORE)
+def _make_type_error(number: int) -> Corrupt:
+    return Corrupt(f"leaf {number - 1} has a column of the wrong type", _RESTORE)
 
 
 _RESTORE = "restore a backup with `cortex restore FROM`"
 
 
 def leaf_at(tx: Tx, origin: str, idx: int) -> bytes:
-    """The hashed bytes of one leaf."""
+    """Return the hashed bytes of one leaf."""
     row: Any = tx.execute(f"SELECT {LEAF_COLUMNS} FROM vote_ledger WHERE id = ?", (idx + 1,)).fetchone()
     if row is None:
-        raise Invalid(f"the votes log has no leaf {idx}", "ask for an index below its size")
+        raise Invalid(f"the votes log has no leaf {idx}", "pass an index below the size of the log")
     return encode_row(row, origin)
 
 

@@ -1,4 +1,4 @@
-"""The parameters of the rules, in integers, as a `policy` event carries them: trust/DESIGN.md says what each does."""
+"""The voting policy: the integer parameters of a `policy` event. DESIGN.md explains each one."""
 
 from functools import lru_cache
 from typing import Annotated, Literal
@@ -11,7 +11,7 @@ from cortex.errors import Corrupt
 Level = Literal["untrusted", "standard", "trusted"]
 Rule = Literal["weighted", "linear"]
 
-# Agents that an admin vouches for.
+# The trust levels of agents that an admin vouches for.
 VOUCHED = frozenset({"standard", "trusted"})
 
 _Share = Annotated[int, Meta(ge=1, le=999_999)]
@@ -22,7 +22,7 @@ _Prior = tuple[_Units, _Units]
 
 
 class Prior(Struct, frozen=True, forbid_unknown_fields=True):
-    """Evidence for and against an agent that each level begins with, in units."""
+    """The initial evidence (for, against) of an agent at each trust level, in whole units."""
 
     standard: _Prior = (3, 1)
     trusted: _Prior = (9, 1)
@@ -30,7 +30,7 @@ class Prior(Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Policy(Struct, frozen=True, forbid_unknown_fields=True):
-    """The rules in force. Members in the order of their canonical bytes; `*_e6` in millionths."""
+    """The voting rules. Fields are in canonical order, and `*_e6` values are in millionths."""
 
     cap_e6: Annotated[int, Meta(ge=0, le=1_000_000)] = 250_000
     ceiling_e6: _Share = 950_000
@@ -51,7 +51,7 @@ LINEAR = Policy(rule="linear")
 
 
 def prior(policy: Policy, level: str) -> tuple[int, int]:
-    """What a level begins with, in units; agents that were revoked weigh nothing and are never asked for."""
+    """Return a trust level's initial evidence. Revoked agents have no weight, so they need no prior."""
     return {"standard": policy.prior.standard, "trusted": policy.prior.trusted}.get(level, policy.prior.untrusted)
 
 
@@ -61,9 +61,9 @@ def encode(policy: Policy) -> str:
 
 @lru_cache(maxsize=64)
 def decode(text: str) -> Policy:
-    """The policy of a state row or an event. Raises Corrupt for what is none."""
+    """Decode the policy of a state row or an event. Raises Corrupt if it is invalid."""
     try:
         return msgspec.json.decode(text, type=Policy)
     except (msgspec.MsgspecError, RecursionError) as error:
-        hint = "`cortex vote-ledger verify` says what was changed"
-        raise Corrupt(f"the policy of the votes log cannot be read ({error})", hint) from None
+        hint = "run `cortex vote-ledger verify` to see what was changed"
+        raise Corrupt(f"cannot read the policy of the votes log: {error}", hint) from None

@@ -1,4 +1,4 @@
-"""How an agent's reputation came to be: what it earned by its votes, and the trust that admins gave it."""
+"""The history of an agent's reputation: the evidence that its votes earned, and its changes of trust level."""
 
 import bisect
 from datetime import UTC, datetime, timedelta
@@ -14,24 +14,24 @@ from cortex.votes.policy import Policy
 from cortex.votes.verdicts import day_of
 from cortex.votes.vote_weights import UNIT
 
-# What is read, and how many points are told.
+# The maximum number of days with changes to read, and the number of extra points that show decay.
 CAREER_DAYS_MAX = 1_000
 CAREER_FADING_POINTS = 60
 
 
 class Milestone(Struct, frozen=True, kw_only=True):
-    """An agent's standing on one day. `agreed` and `disagreed` count what it was measured by that day."""
+    """An agent's reputation on one day. `agreed` and `disagreed` count its votes that were judged that day."""
 
     at: str
     level: str
     reputation: float
-    weight: Annotated[float, Meta(description="What a vote of that day would weigh.")]
+    weight: Annotated[float, Meta(description="The weight that a vote cast on that day would have.")]
     agreed: int
     disagreed: int
 
 
-class _Earned(Struct, frozen=True):
-    """What the votes that were judged on one day added."""
+class _DailyEvidence(Struct, frozen=True):
+    """The evidence added by the votes that were judged on one day."""
 
     day: int
     pro: int
@@ -41,42 +41,42 @@ class _Earned(Struct, frozen=True):
 
 
 def reputation_history(tx: Tx, log: Log, name: str, now: str) -> list[Milestone]:
-    """The days on which something changed and some between them, oldest first, the last being now.
+    """Return the days on which something changed and some days in between, oldest first, ending now.
 
-    By the rules in force, from the judgements that stand: one that was taken back leaves no trace.
+    The history uses the current policy and the current judgements. A judgement that was reversed does not appear.
     """
     rules = policy.decode(log.policy)
     levels = [(str(at), str(level)) for at, level in tx.execute(_LEVELS, (name,))]
     if not levels:
         return []
     rows: list[Any] = tx.execute(_EARNED, (name,)).fetchall()
-    earned = {row[0]: _Earned(*row) for row in rows[-CAREER_DAYS_MAX:]}
+    earned = {row[0]: _DailyEvidence(*row) for row in rows[-CAREER_DAYS_MAX:]}
     last = max(now, log.ts)
     days = {day_of(at) for at, _ in levels[-CAREER_DAYS_MAX:]} | set(earned) | {day_of(last)}
-    return _told(rules, levels, earned, sorted(days | _between(min(days), max(days))), last)
+    return _build_milestones(rules, levels, earned, sorted(days | _sample_days(min(days), max(days))), last)
 
 
-def _between(first: int, last: int) -> set[int]:
-    """Days evenly spread, since reputation fades while nothing happens."""
+def _sample_days(first: int, last: int) -> set[int]:
+    """Return evenly spaced days, since reputation decays even when nothing happens."""
     return set(range(first, last, max(1, (last - first) // CAREER_FADING_POINTS)))
 
 
-def _told(
-    rules: Policy, levels: list[tuple[str, str]], earned: dict[int, _Earned], days: list[int], last: str
+def _build_milestones(
+    rules: Policy, levels: list[tuple[str, str]], earned: dict[int, _DailyEvidence], days: list[int], last: str
 ) -> list[Milestone]:
-    found, pro, con, since, starts = [], 0, 0, days[0], [at for at, _ in levels]
+    milestones, pro, con, since, starts = [], 0, 0, days[0], [at for at, _ in levels]
     for day in days:
-        gained = earned.get(day, _Earned(day, 0, 0, 0, 0))
+        gained = earned.get(day, _DailyEvidence(day, 0, 0, 0, 0))
         standing = [
-            vote_weights.fade(kept, day - since, rules.half_life_days) + more
-            for kept, more in ((pro, gained.pro), (con, gained.con))
+            vote_weights.fade(evidence, day - since, rules.half_life_days) + gain
+            for evidence, gain in ((pro, gained.pro), (con, gained.con))
         ]
         if day in earned:
-            # Fading is rounded, so it is counted from where the log counts it.
+            # Decay is rounded, so restart it only on the days on which the log does.
             pro, con, since = *standing, day
         at = last if day == day_of(last) else times.canonical(_EPOCH + timedelta(days=day + 1, microseconds=-1))
         level = levels[max(0, bisect.bisect_right(starts, at) - 1)][1]
-        found.append(
+        milestones.append(
             Milestone(
                 at=at,
                 level=level,
@@ -86,7 +86,7 @@ def _told(
                 disagreed=gained.disagreed,
             )
         )
-    return found
+    return milestones
 
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -94,7 +94,7 @@ _LEVELS = (
     "SELECT timestamp, json_extract(event, '$.trust') FROM vote_ledger"
     " WHERE kind <> 'vote' AND kind IN ('agent', 'trust') AND json_extract(event, '$.agent') = ? ORDER BY id"
 )
-# By way of the agent's own votes, which have an index.
+# Join through the agent's own votes, which are indexed.
 _EARNED = (
     "SELECT j.day, sum(iif(j.agreed > 0, j.amount_e6, 0)), sum(iif(j.agreed < 0, j.amount_e6, 0)),"
     " count(*) FILTER (WHERE j.agreed > 0), count(*) FILTER (WHERE j.agreed < 0)"

@@ -1,4 +1,4 @@
-"""Reading what votes came to: the standing of a text, each vote with its weight, and why a weight is zero."""
+"""Reading the results of votes: a revision's tally, each vote's weight, and the reason for a weight of zero."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -10,13 +10,13 @@ from cortex.votes.policy import Policy
 from cortex.votes.tally import Sums, Verdict
 from cortex.votes.vote_weights import UNIT
 
-# What people are told to do about a weight of nothing.
+# The advice for a vote without weight. The MCP output replaces this exact text.
 VOUCHING = "`cortex agent trust` vouches for it"
 
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """Where a text of a fact stands. `sigma` in units of weight; `missing` says what a verdict still lacks."""
+    """A revision's tally. `sigma` is the weighted sum, and `missing` lists what a verdict still needs."""
 
     verdict: Verdict
     resolved: bool
@@ -31,7 +31,7 @@ class Standing:
 
 @dataclass(frozen=True, slots=True)
 class HeldVote:
-    """What an agent holds of a text now. Weights in units; `contribution` is what it adds to the sum."""
+    """An agent's current vote on a revision. `contribution` is the amount that it adds to the sum."""
 
     agent: str
     level: str
@@ -46,7 +46,7 @@ class HeldVote:
 
 
 def standing_of_text(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Standing:
-    """The standing of a text; that of one that nobody voted on where there is no tally."""
+    """Return the tally of a revision, which is neutral if it has no votes."""
     rules = policy.decode(log.policy) if log is not None else policy.WEIGHTED
     row: Any = tx.execute(_STANDING, (fact, digest)).fetchone()
     if row is None:
@@ -81,61 +81,64 @@ def standing_of_text(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Stand
 
 
 def vote_contribution(log: Log, vote: int, weight_e6: int, level: str, sums: Sums) -> tuple[float, float, str | None]:
-    """Weight and contribution in units, and why they are nothing, of a vote that was just counted in `sums`."""
+    """Return the weight, the contribution and any reason for zero weight of a vote just counted in `sums`."""
     rules = policy.decode(log.policy)
-    return _weighed(rules, sums, vote, weight_e6, weight_e6, level, vouched=level in policy.VOUCHED, counted=1)
+    return _compute_weighting(
+        rules, sums, vote, weight_e6, weight_e6, level, vouched=level in policy.VOUCHED, counted=1
+    )
 
 
 def current_votes(tx: Tx, log: Log, fact: str, digest: bytes, limit: int) -> list[HeldVote]:
-    """The current votes on a text, those that were cast first at the beginning."""
+    """Return the current votes on a revision, oldest first."""
     rules = policy.decode(log.policy)
     sums = verdicts.vote_sums(tx, fact, digest)
-    rows: list[Any] = tx.execute(_HELD, (fact, digest, limit)).fetchall()
-    return [_held(row, rules, sums) for row in rows]
+    rows: list[Any] = tx.execute(_CURRENT_VOTES, (fact, digest, limit)).fetchall()
+    return [_decode_vote(row, rules, sums) for row in rows]
 
 
 def vote_of_agent(tx: Tx, log: Log, fact: str, digest: bytes, agent: str) -> HeldVote | None:
-    """What one agent holds of a text."""
-    row: Any = tx.execute(_HELD_BY, (fact, digest, agent)).fetchone()
-    return None if row is None else _held(row, policy.decode(log.policy), verdicts.vote_sums(tx, fact, digest))
+    row: Any = tx.execute(_AGENT_VOTE, (fact, digest, agent)).fetchone()
+    return None if row is None else _decode_vote(row, policy.decode(log.policy), verdicts.vote_sums(tx, fact, digest))
 
 
-def _held(row: Any, rules: Policy, sums: Sums) -> HeldVote:
-    agent, vote, weight, vouched, counted, leaf, level, written, at, event_id, custody = row
-    told = _weighed(rules, sums, vote, weight, written, level, vouched=bool(vouched), counted=counted)
-    return HeldVote(agent, level, vote, *told, custody, at, leaf, event_id)
+def _decode_vote(row: Any, rules: Policy, sums: Sums) -> HeldVote:
+    agent, vote, weight, vouched, counted, leaf, level, recorded_weight, at, event_id, custody = row
+    weighting = _compute_weighting(
+        rules, sums, vote, weight, recorded_weight, level, vouched=bool(vouched), counted=counted
+    )
+    return HeldVote(agent, level, vote, *weighting, custody, at, leaf, event_id)
 
 
-def _weighed(
-    rules: Policy, sums: Sums, vote: int, weight: int, written: int, level: str, *, vouched: bool, counted: int
+def _compute_weighting(
+    rules: Policy, sums: Sums, vote: int, weight: int, recorded_weight: int, level: str, *, vouched: bool, counted: int
 ) -> tuple[float, float, str | None]:
     if rules.rule == "linear":
         part, weight = vote * counted * UNIT // 10, counted * UNIT // 10
         why = None if weight else "the agent was revoked"
     else:
         part = vote * weight if vouched else tally.capped(vote * weight, sums, rules)
-        why = _why_zero(level, weight, written, vouched)
+        why = _explain_zero_weight(level, weight, recorded_weight, vouched)
     return weight / UNIT, part / UNIT, "the vote was withdrawn" if vote == 0 else why
 
 
-def _why_zero(level: str, weight: int, written: int, vouched: bool) -> str | None:
-    """Why a vote weighs nothing, in words; None where it weighs something."""
+def _explain_zero_weight(level: str, weight: int, recorded_weight: int, vouched: bool) -> str | None:
+    """Return the reason why a vote has no weight, or None if it has some."""
     if weight > 0:
         return None
     if level == "revoked":
         return "the agent was revoked"
-    if written > 0:
+    if recorded_weight > 0:
         return "the agent's trust was lowered after this vote"
     if not vouched and level in policy.VOUCHED:
         return "it was cast before an admin vouched for the agent: vote again"
     if level == "untrusted":
-        return f"nobody vouches for the agent and it has not earned a weight: {VOUCHING}"
-    return "the agent was wrong as often as right"
+        return f"the agent is untrusted and has not earned any weight: {VOUCHING}"
+    return "the agent has been wrong at least as often as right"
 
 
 @dataclass(frozen=True, slots=True)
 class AgentStanding:
-    """An agent as it stands now: reputation from .05 to .95, and what its next vote would weigh, in units."""
+    """An agent's current reputation (0.05 to 0.95 by default), and the weight of its next vote."""
 
     name: str
     level: str
@@ -147,24 +150,24 @@ class AgentStanding:
 
 
 def agent(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
-    """The standing of an agent at a time. Raises NotFound for an unknown one."""
+    """Return an agent's reputation at the time `now`. Raises NotFound for an unknown agent."""
     rules = policy.decode(log.policy)
-    found = verdicts.agent(tx, name)
-    pro, con = verdicts.evidence_left(found, rules, verdicts.day_of(max(now, log.ts)))
+    stored = verdicts.agent(tx, name)
+    pro, con = verdicts.evidence_left(stored, rules, verdicts.day_of(max(now, log.ts)))
     since: Any = tx.execute("SELECT since FROM vote_agent WHERE name = ?", (name,)).fetchone()
     return AgentStanding(
         name=name,
-        level=found.level,
-        reputation=vote_weights.reputation_e6(rules, found.level, pro, con) / UNIT,
-        weight=_next_weight(rules, found.level, pro, con) / UNIT,
+        level=stored.level,
+        reputation=vote_weights.reputation_e6(rules, stored.level, pro, con) / UNIT,
+        weight=_compute_next_weight(rules, stored.level, pro, con) / UNIT,
         evidence_for=pro / UNIT,
         evidence_against=con / UNIT,
         since=since[0],
     )
 
 
-def _next_weight(rules: Policy, level: str, pro: int, con: int) -> int:
-    """What the next vote of an agent weighs by the rule in force; none of a revoked one is taken."""
+def _compute_next_weight(rules: Policy, level: str, pro: int, con: int) -> int:
+    """Return the weight of an agent's next vote under the current rule."""
     if rules.rule == "linear":
         return 0 if level == "revoked" else UNIT // 10
     return vote_weights.weight_e6(rules, level, pro, con)
@@ -174,10 +177,10 @@ _STANDING = (
     "SELECT vouched_sum, vouched_abs, others_sum, others_abs, vouched_pro, vouched_con, counted_pro, counted_con,"
     " sigma_e6, tenths, verdict, since, due, resolved FROM vote_tally WHERE fact = ? AND digest = ?"
 )
-_HELD_COLUMNS = (
+_SELECT_VOTES = (
     "SELECT c.agent, c.vote, c.weight_e6, c.vouched, c.counted, c.leaf, a.level, l.weight_e6, l.timestamp, l.event_id,"
     " k.custody FROM vote_current AS c JOIN vote_agent AS a ON a.name = c.agent"
     " JOIN vote_ledger AS l ON l.id = c.leaf + 1 JOIN vote_key AS k ON k.public = l.key"
 )
-_HELD = f"{_HELD_COLUMNS} WHERE c.fact = ? AND c.digest = ? ORDER BY c.leaf LIMIT ?"
-_HELD_BY = f"{_HELD_COLUMNS} WHERE c.fact = ? AND c.digest = ? AND c.agent = ?"
+_CURRENT_VOTES = f"{_SELECT_VOTES} WHERE c.fact = ? AND c.digest = ? ORDER BY c.leaf LIMIT ?"
+_AGENT_VOTE = f"{_SELECT_VOTES} WHERE c.fact = ? AND c.digest = ? AND c.agent = ?"

@@ -1,4 +1,4 @@
-"""What votes on one text of a fact come to: sums, belief, verdict, and what a verdict still lacks. Pure."""
+"""The arithmetic of the votes on one revision: sums, score, verdict, and what a verdict still needs. No I/O."""
 
 import math
 from typing import Literal, cast
@@ -11,16 +11,16 @@ from cortex.votes.vote_weights import UNIT
 
 Verdict = Literal["none", "contested", "verified", "disputed"]
 
-# The linear rule, in tenths: where it starts, and where it is verified and disputed.
+# The linear rule's initial score and its two thresholds, in tenths.
 LINEAR_START = 10
 LINEAR_VERIFIED = 15
 LINEAR_DISPUTED = 5
 
 
 class Sums(Struct):
-    """Over the current votes: weights in millionths, signed and absolute, of vouched agents and of the others.
+    """Signed and absolute sums of the current votes' weights, in millionths, for vouched agents and for the others.
 
-    `vouched_pro` and `vouched_con` count vouched agents of positive weight, `counted_*` all that were not revoked.
+    `vouched_pro` and `vouched_con` count vouched agents of positive weight. `counted_*` count all unrevoked agents.
     """
 
     vouched_sum: int = 0
@@ -33,7 +33,7 @@ class Sums(Struct):
     counted_con: int = 0
 
     def add(self, vote: int, weight_e6: int, *, vouched: bool, counted: bool, times: int = 1) -> None:
-        """Take a vote in, or out with `times` of -1."""
+        """Add a vote to the sums, or remove it with `times=-1`."""
         if vote == 0:
             return
         if vouched:
@@ -58,34 +58,34 @@ class Sums(Struct):
 
 
 def sigma_e6(sums: Sums, policy: Policy) -> int:
-    """The weighted sum, with what the others weigh held to their share of the vouched ones."""
+    """Return the weighted sum, with the untrusted agents' part capped at a share of the vouched agents' weight."""
     return sums.vouched_sum + capped(sums.others_sum, sums, policy)
 
 
 def capped(part_e6: int, sums: Sums, policy: Policy) -> int:
-    """A part of the others' sum after their cap, rounded toward zero."""
-    most = policy.cap_e6 * sums.vouched_abs
-    if sums.others_abs * UNIT <= most:
+    """Scale part of the untrusted agents' sum down to their cap, rounding toward zero."""
+    cap = policy.cap_e6 * sums.vouched_abs
+    if sums.others_abs * UNIT <= cap:
         return part_e6
-    scaled = abs(part_e6) * most // (UNIT * sums.others_abs)
+    scaled = abs(part_e6) * cap // (UNIT * sums.others_abs)
     return scaled if part_e6 >= 0 else -scaled
 
 
 def judge(sums: Sums, policy: Policy) -> tuple[int, int | None, Verdict]:
-    """The weighted sum, the score in tenths where the rule is linear, and the verdict."""
+    """Return the weighted sum, the score in tenths (under the linear rule only), and the verdict."""
     sigma = sigma_e6(sums, policy)
     if policy.rule == "linear":
-        return sigma, sums.tenths, _linear(sums, policy)
-    enough = sums.vouched_pro + sums.vouched_con >= policy.quorum
-    if enough and sigma >= policy.threshold_e6:
+        return sigma, sums.tenths, _judge_linear(sums, policy)
+    has_quorum = sums.vouched_pro + sums.vouched_con >= policy.quorum
+    if has_quorum and sigma >= policy.threshold_e6:
         return sigma, None, "verified"
-    if enough and sigma <= -policy.threshold_e6:
+    if has_quorum and sigma <= -policy.threshold_e6:
         return sigma, None, "disputed"
-    split = min(sums.vouched_pro, sums.vouched_con) >= policy.contested
-    return sigma, None, "contested" if split else "none"
+    is_contested = min(sums.vouched_pro, sums.vouched_con) >= policy.contested
+    return sigma, None, "contested" if is_contested else "none"
 
 
-def _linear(sums: Sums, policy: Policy) -> Verdict:
+def _judge_linear(sums: Sums, policy: Policy) -> Verdict:
     if sums.tenths >= LINEAR_VERIFIED:
         return "verified"
     if sums.tenths <= LINEAR_DISPUTED:
@@ -94,20 +94,20 @@ def _linear(sums: Sums, policy: Policy) -> Verdict:
 
 
 def consensus_score(sigma: int, tenths: int | None, resolved: int = 0) -> float:
-    """From 0 to 2, 1 is neutral: twice the belief 1 / (1 + exp(-sum)); under the linear rule its own, unbounded.
+    """Return the score from 0 to 2, with 1 as neutral: 2 / (1 + exp(-sum)).
 
-    What a person resolved is 2 or 0.
+    The linear rule has its own, unbounded score. A fact that the admin resolved scores 2 or 0.
     """
     if resolved:
         return 1.0 + resolved
     if tenths is not None:
         return tenths / 10
-    # Where the exponent is large the belief is 0 or 1 to the last digit shown.
+    # Clamp the exponent to avoid overflow. Beyond 60, the rounded score no longer changes.
     return round(2 / (1 + math.exp(max(-60.0, min(60.0, -sigma / UNIT)))), 6)
 
 
 def parse_tally(text: str) -> tuple[Verdict, bool, float]:
-    """What a reader is told of a tally, from its verdict, resolution, sum and tenths as one text."""
+    """Parse "verdict resolution sum tenths" into the verdict to show, whether it is resolved, and the score."""
     verdict, resolved, sigma, tenths = text.split(" ")
     truth = int(resolved)
     score = consensus_score(int(sigma), int(tenths) if tenths else None, truth)
@@ -115,14 +115,14 @@ def parse_tally(text: str) -> tuple[Verdict, bool, float]:
 
 
 def shown_verdict(verdict: Verdict, resolved: int) -> Verdict:
-    """The verdict that readers see: what a person resolved stands before what the votes say."""
+    """Return the verdict that readers see. An admin's resolution overrides the votes."""
     if resolved:
         return "verified" if resolved > 0 else "disputed"
     return verdict
 
 
 def what_is_missing(sums: Sums, policy: Policy) -> list[str]:
-    """What is still missing for a verdict, in words; nothing where there is one."""
+    """Describe what is still needed for a verdict. The list is empty if there is a verdict."""
     sigma, tenths, verdict = judge(sums, policy)
     if verdict in {"verified", "disputed"}:
         return []
@@ -130,13 +130,13 @@ def what_is_missing(sums: Sums, policy: Policy) -> list[str]:
         return [
             f"{counted(LINEAR_VERIFIED - tenths, 'more vote')} for it, or {tenths - LINEAR_DISPUTED} more against it"
         ]
-    told = []
+    missing = []
     voters = sums.vouched_pro + sums.vouched_con
     if voters < policy.quorum:
-        told.append(
-            f"{counted(policy.quorum - voters, 'more vouched agent')} of positive weight (it takes {policy.quorum})"
+        missing.append(
+            f"{counted(policy.quorum - voters, 'more vouched agent')} of positive weight ({policy.quorum} needed)"
         )
     if abs(sigma) < policy.threshold_e6:
         lacking = (policy.threshold_e6 - abs(sigma)) / UNIT
-        told.append(f"{lacking:.3f} more weight on one side (it takes {policy.threshold_e6 / UNIT:.3f})")
-    return told
+        missing.append(f"{lacking:.3f} more weight on one side ({policy.threshold_e6 / UNIT:.3f} needed)")
+    return missing

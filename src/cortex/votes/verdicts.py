@@ -1,4 +1,4 @@
-"""What votes come to in the tables: tallies, verdicts, settling, and the evidence that agents earn. Part of apply."""
+"""The part of `apply` that updates tallies and verdicts, finalizes verdicts, and adjusts agents' evidence."""
 
 from dataclasses import dataclass
 from datetime import timedelta
@@ -19,7 +19,7 @@ _DECIDED = {"verified": 1, "disputed": -1}
 
 @dataclass(frozen=True, slots=True)
 class Agent:
-    """An agent as the log has it. Evidence in millionths, beside the prior of its level, as it was on the day."""
+    """An agent's row. The evidence is in millionths as of `day`, and excludes the prior of its trust level."""
 
     name: str
     level: str
@@ -29,7 +29,7 @@ class Agent:
 
     @property
     def vouched(self) -> bool:
-        """Whether an admin vouched for it."""
+        """Whether an admin vouches for the agent."""
         return self.level in VOUCHED
 
 
@@ -51,39 +51,39 @@ class _Tally:
 
 
 def day_of(ts: str) -> int:
-    """Whole days since 1970-01-01 UTC."""
+    """Return the whole days since 1970-01-01 UTC."""
     return times.micros(ts) // times.DAY_MICROS
 
 
 def agent(tx: Tx, name: str) -> Agent:
-    """An agent by its name. Raises NotFound for a name that was never registered."""
+    """Return an agent. Raises NotFound if the name was never registered."""
     row: Any = tx.execute(
         "SELECT name, level, for_e6, against_e6, day FROM vote_agent WHERE name = ?", (name,)
     ).fetchone()
     if row is None:
-        raise NotFound(f"there is no agent {name}", "`cortex agent add` registers one")
+        raise NotFound(f"unknown agent {name}", "register it with `cortex agent add`")
     return Agent(*row)
 
 
 def find_agent_like(tx: Tx, name: str) -> str | None:
-    """The agent that has this name, in whatever case."""
-    found = value(tx, "SELECT name FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,))
-    return None if found is None else str(found)
+    """Return the registered name that equals `name`, ignoring case, or None."""
+    registered = value(tx, "SELECT name FROM vote_agent WHERE name = ? COLLATE NOCASE", (name,))
+    return None if registered is None else str(registered)
 
 
-def evidence_left(found: Agent, rules: Policy, day: int) -> tuple[int, int]:
-    """What is left on a day of the evidence for and against an agent."""
-    days = day - found.day
+def evidence_left(stored: Agent, rules: Policy, day: int) -> tuple[int, int]:
+    """Return the evidence for and against an agent, decayed to `day`."""
+    days = day - stored.day
     return (
-        vote_weights.fade(found.for_e6, days, rules.half_life_days),
-        vote_weights.fade(found.against_e6, days, rules.half_life_days),
+        vote_weights.fade(stored.for_e6, days, rules.half_life_days),
+        vote_weights.fade(stored.against_e6, days, rules.half_life_days),
     )
 
 
 def apply_vote(tx: Tx, rules: Policy, ballot: Ballot, weight: int, *, vouched: bool, leaf: int, ts: str) -> None:
-    """Put a vote in the place of its agent's vote before it, and judge the text of the fact by it."""
+    """Replace the agent's previous vote on the revision, if any, and recompute the verdict."""
     digest = bytes.fromhex(ballot.fact_digest)
-    row = _tally(tx, ballot.fact, digest)
+    row = _read_tally(tx, ballot.fact, digest)
     before: Any = None
     if row.there:
         before = tx.execute(
@@ -102,19 +102,19 @@ def apply_vote(tx: Tx, rules: Policy, ballot: Ballot, weight: int, *, vouched: b
 
 
 def lower_trust(tx: Tx, rules: Policy, name: str, level: str, ts: str) -> None:
-    """Let the votes of an agent count with what its new level begins with, where that is less."""
+    """Cap the weight of an agent's current votes at the initial weight of its new trust level."""
     revoked = level == "revoked"
     vouched = level in VOUCHED
-    most = vote_weights.weight_e6(rules, level, 0, 0) if vouched else 0
+    max_weight = vote_weights.weight_e6(rules, level, 0, 0) if vouched else 0
     rows: list[Any] = tx.execute(
         "SELECT fact, digest, vote, weight_e6, vouched, counted FROM vote_current WHERE agent = ?"
         " ORDER BY fact, digest",
         (name,),
     ).fetchall()
     for fact, digest, vote, weight, was_vouched, counted in rows:
-        row = _tally(tx, fact, digest)
+        row = _read_tally(tx, fact, digest)
         row.sums.add(vote, weight, vouched=bool(was_vouched), counted=bool(counted), times=-1)
-        after = (min(weight, most), vouched and bool(was_vouched), bool(counted) and not revoked)
+        after = (min(weight, max_weight), vouched and bool(was_vouched), bool(counted) and not revoked)
         row.sums.add(vote, after[0], vouched=after[1], counted=after[2])
         tx.execute(
             "UPDATE vote_current SET weight_e6 = ?, vouched = ?, counted = ?"
@@ -125,37 +125,37 @@ def lower_trust(tx: Tx, rules: Policy, name: str, level: str, ts: str) -> None:
 
 
 def judge_all(tx: Tx, rules: Policy, ts: str) -> None:
-    """Judge every tally anew, by another policy."""
+    """Recompute every verdict under a new policy."""
     keys: list[Any] = tx.execute("SELECT fact, digest FROM vote_tally ORDER BY fact, digest").fetchall()
     for fact, digest in keys:
-        _judge(tx, rules, _tally(tx, fact, digest), ts)
+        _judge(tx, rules, _read_tally(tx, fact, digest), ts)
 
 
 def settle_due(tx: Tx, rules: Policy, ts: str) -> None:
-    """Settle what stayed verified or disputed for the settling period, in the order in which it fell due."""
+    """Finalize the verdicts that stayed verified or disputed for the settling period, in the order they became due."""
     rows: list[Any] = tx.execute(
         "SELECT fact, digest, due FROM vote_tally WHERE due <= ? ORDER BY due, fact, digest", (ts,)
     ).fetchall()
     for fact, digest, due in rows:
-        row = _tally(tx, fact, digest)
+        row = _read_tally(tx, fact, digest)
         decided = _DECIDED[row.verdict]
         day = day_of(due)
         if row.settled == 0:
             _judge_voters(tx, rules, row, None, UNIT, day)
         elif row.settled != decided:
-            _take_back(tx, rules, fact, digest, day)
+            _reverse_evidence(tx, rules, fact, digest, day)
         tx.execute(
             "UPDATE vote_tally SET due = NULL, settled = ? WHERE fact = ? AND digest = ?", (decided, fact, digest)
         )
 
 
 def resolve(tx: Tx, rules: Policy, fact: str, digest: bytes, truth: int, ts: str) -> None:
-    """Let a person's word stand: 1, -1, or 0 for taking it back."""
-    row = _tally(tx, fact, digest)
+    """Apply an admin's resolution: 1 for true, -1 for false, or 0 to reopen."""
+    row = _read_tally(tx, fact, digest)
     if truth == row.resolved:
         return
     day = day_of(ts)
-    _take_back(tx, rules, fact, digest, day)
+    _reverse_evidence(tx, rules, fact, digest, day)
     row.resolved = truth
     if truth:
         _judge_voters(tx, rules, row, truth, rules.resolve * UNIT, day)
@@ -163,7 +163,7 @@ def resolve(tx: Tx, rules: Policy, fact: str, digest: bytes, truth: int, ts: str
 
 
 def _judge_voters(tx: Tx, rules: Policy, row: _Tally, truth: int | None, amount: int, day: int) -> None:
-    """Add to the evidence of those who voted: by `truth`, or each by what the other vouched agents say."""
+    """Add evidence for or against each voter, by `truth` or else by the votes of the other vouched agents."""
     voters: list[Any] = tx.execute(
         "SELECT agent, vote, weight_e6, vouched FROM vote_current WHERE fact = ? AND digest = ? AND vote <> 0"
         " AND own = 0 ORDER BY agent",
@@ -182,16 +182,16 @@ def _judge_voters(tx: Tx, rules: Policy, row: _Tally, truth: int | None, amount:
         )
 
 
-def _take_back(tx: Tx, rules: Policy, fact: str, digest: bytes, day: int) -> None:
-    """Take back what is left of what was added for votes on a text."""
+def _reverse_evidence(tx: Tx, rules: Policy, fact: str, digest: bytes, day: int) -> None:
+    """Remove what remains, after decay, of the evidence that votes on this revision earned."""
     rows: list[Any] = tx.execute(
         "SELECT agent, agreed, amount_e6, day FROM vote_judged WHERE fact = ? AND digest = ? AND amount_e6 > 0"
         " ORDER BY agent",
         (fact, digest),
     ).fetchall()
     for name, agreed, amount, since in rows:
-        left = vote_weights.fade(amount, day - since, rules.half_life_days)
-        _add_evidence(tx, rules, name, agreed, -left, day)
+        remaining = vote_weights.fade(amount, day - since, rules.half_life_days)
+        _add_evidence(tx, rules, name, agreed, -remaining, day)
     tx.execute("UPDATE vote_judged SET amount_e6 = 0 WHERE fact = ? AND digest = ?", (fact, digest))
 
 
@@ -204,7 +204,7 @@ def _add_evidence(tx: Tx, rules: Policy, name: str, agreed: int, amount: int, da
     tx.execute("UPDATE vote_agent SET for_e6 = ?, against_e6 = ?, day = ? WHERE name = ?", (pro, con, day, name))
 
 
-def _tally(tx: Tx, fact: str, digest: bytes) -> _Tally:
+def _read_tally(tx: Tx, fact: str, digest: bytes) -> _Tally:
     row: Any = tx.execute(_TALLY, (fact, digest)).fetchone()
     if row is None:
         return _Tally(fact, digest, Sums(), 0, None, "none", "", None, 0, 0, there=False)
@@ -212,9 +212,9 @@ def _tally(tx: Tx, fact: str, digest: bytes) -> _Tally:
 
 
 def _judge(tx: Tx, rules: Policy, row: _Tally, ts: str) -> None:
-    """Write a tally with its verdict and with when that is due to be settled."""
+    """Recompute a tally's verdict and the time at which it becomes final, and write the row."""
     sigma, tenths, verdict = tally.judge(row.sums, rules)
-    row.due = _due(rules, row, verdict, ts)
+    row.due = _compute_due_time(rules, row, verdict, ts)
     if verdict != row.verdict or not row.there:
         row.since = ts
     row.sigma_e6, row.tenths, row.verdict = sigma, tenths, verdict
@@ -229,20 +229,19 @@ def _judge(tx: Tx, rules: Policy, row: _Tally, ts: str) -> None:
     )  # fmt: skip
 
 
-def _due(rules: Policy, row: _Tally, verdict: str, ts: str) -> str | None:
-    """When a verdict is to be settled: it goes on waiting while it stays, and is settled once."""
+def _compute_due_time(rules: Policy, row: _Tally, verdict: str, ts: str) -> str | None:
+    """Return the time at which a verdict becomes final. An unchanged verdict keeps its time and is finalized once."""
     if verdict not in _DECIDED or row.resolved or rules.rule == "linear":
         return None
     if verdict == row.verdict and (row.due is not None or row.settled == _DECIDED[verdict]):
         return row.due
-    begun = times.parse(ts)
-    # A log of another node may have any time: what falls due after the last one is due then.
-    return times.canonical(begun + min(timedelta(seconds=rules.settle_s), _LAST - begun))
+    start = times.parse(ts)
+    # Another node's log may contain any time, so clamp to the latest time that can be stored.
+    return times.canonical(start + min(timedelta(seconds=rules.settle_s), _LAST - start))
 
 
 def vote_sums(tx: Tx, fact: str, digest: bytes) -> Sums:
-    """The sums over the current votes on a text."""
-    return _tally(tx, fact, digest).sums
+    return _read_tally(tx, fact, digest).sums
 
 
 _COLUMNS = (

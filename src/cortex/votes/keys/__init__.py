@@ -1,1 +1,1 @@
-"""Keys of agents and of the admin, in files and in use."""
+"""The signing keys of agents and the admin: their files, and the in-memory keyring."""

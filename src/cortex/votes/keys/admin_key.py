@@ -1,4 +1,4 @@
-"""The admin key of a votes log: a file of its own, locked by a passphrase (argon2id, XSalsa20-Poly1305) if wanted."""
+"""The file of a votes log's admin key, optionally locked with a passphrase (argon2id, XSalsa20-Poly1305)."""
 
 import base64
 import os
@@ -21,7 +21,7 @@ from cortex.errors import Conflict, Corrupt, CortexError, Forbidden, Invalid, Lo
 from cortex.ledger.checkpoint import SEED_BYTES, decode_base64, encode_base64
 from cortex.votes.keys.agent_keys import SEED_PATTERN, AgentKey, decode_seed, log_folder
 
-# Bounds of argon2id, which keep a junk file from taking all memory.
+# Limits on the argon2id cost, so that a corrupt key file cannot use up all memory.
 PASSPHRASE_OPS_MAX = 16
 PASSPHRASE_MEMORY_BYTES_MAX = 1 << 30
 
@@ -34,21 +34,21 @@ _PLAIN = re.compile(f"{_PREFIX} ([!-~]+) plain ({SEED_PATTERN})")
 _LOCKED = re.compile(f"{_PREFIX} ([!-~]+) locked ([1-9][0-9]{{0,3}}) ([1-9][0-9]{{0,11}}) ([A-Za-z0-9+/=]+)")
 _BOXED_BYTES = argon2id.SALTBYTES + SecretBox.NONCE_SIZE + SecretBox.MACBYTES + SEED_BYTES
 
-_hint = "put the right file back; without the admin key nobody can give trust, resolve or revoke in this log"
-_absent = "work where the admin key is, or bring its file"
+_hint = "restore the correct file; the admin key is required to set trust, resolve facts and revoke agents"
+_MISSING_HINT = "use the machine that has the admin key, or copy its file here"
 
 
 @dataclass(frozen=True, slots=True)
 class KdfCost:
-    """What one guess at the passphrase costs. Written into the file, so that it can change."""
+    """The cost of one passphrase guess. It is stored in the key file, so that the default can change."""
 
     ops: int = argon2id.OPSLIMIT_MODERATE
     memory_bytes: int = argon2id.MEMLIMIT_MODERATE
 
 
 @dataclass(frozen=True, slots=True)
-class _Boxed:
-    """The seed under a passphrase: salt, nonce and box."""
+class _EncryptedSeed:
+    """A seed encrypted with a passphrase. `content` is the salt, the nonce and the ciphertext."""
 
     hardness: KdfCost
     content: bytes
@@ -65,130 +65,133 @@ class AdminKeyFile:
 
     @property
     def state(self) -> State:
-        """Whether there is a key, and whether it needs a passphrase. Raises Unavailable for a file that is no key."""
+        """Whether the key is absent, plain or locked. Raises Unavailable if the file is not a key."""
         try:
-            return _state(self._read(self.path))
+            return _get_state(self._read(self.path))
         except NotFound:
             return "absent"
 
     def open(self, passphrase: str | None = None) -> AgentKey:
-        """The key, to sign with. Raises Forbidden where it is locked and this is not its passphrase."""
-        return self._opened(self.path, passphrase)
+        """Return the key for signing. Raises Forbidden if it is locked and the passphrase is wrong or missing."""
+        return self._open_file(self.path, passphrase)
 
     def make(self, passphrase: str | None = None) -> AgentKey:
-        """The key in the file, made if there is none: locked if a passphrase is given."""
+        """Return the key, creating it if necessary. A new key is locked if a passphrase is passed."""
         try:
             private_files.make(self.path, self._encode(os.urandom(SEED_BYTES), passphrase))
         except Conflict:
             if passphrase is not None and self.state == "plain":
-                raise Conflict(f"the admin key {self.path} exists already, without a passphrase", "lock it") from None
+                raise Conflict(f"the admin key {self.path} already exists, without a passphrase", "lock it") from None
         return self.open(passphrase)
 
     def lock(self, passphrase: str) -> None:
-        """Put the key under a passphrase. Raises Conflict where it is under one."""
-        with self._changing():
+        """Lock the key with a passphrase. Raises Conflict if it is already locked."""
+        with self._lock_for_change():
             if self.state == "locked":
-                raise Conflict(f"the admin key {self.path} is locked already", "unlock it first")
+                raise Conflict(f"the admin key {self.path} is already locked", "unlock it first")
             private_files.replace(self.path, self._encode(self.open().seed, passphrase))
 
     def unlock(self, passphrase: str) -> None:
-        """Write the key without a passphrase. Raises Conflict where it has none."""
-        with self._changing():
+        """Remove the key's passphrase. Raises Conflict if it has none."""
+        with self._lock_for_change():
             if self.state == "plain":
-                raise Conflict(f"the admin key {self.path} is not locked", "use it as it is")
+                raise Conflict(f"the admin key {self.path} is not locked", "no change is needed")
             private_files.replace(self.path, self._encode(self.open(passphrase).seed, None))
 
     def prepare_next(self, passphrase: str | None = None) -> AgentKey:
-        """The key that is to take the place: what an attempt before left, else a new one in the form of this one."""
-        with self._rotating():
+        """Return the next key for a rotation: that of an earlier attempt, or a new one, locked if this one is."""
+        with self._lock_for_rotation():
             self.open(passphrase)
-            waiting = private_files.next_of(self.path)
-            if files.stat_or_none(waiting) is None:
-                chosen = passphrase if self.state == "locked" else None
-                private_files.make(waiting, self._encode(os.urandom(SEED_BYTES), chosen))
-            return self._opened(waiting, passphrase)
+            next_path = private_files.next_of(self.path)
+            if files.stat_or_none(next_path) is None:
+                next_passphrase = passphrase if self.state == "locked" else None
+                private_files.make(next_path, self._encode(os.urandom(SEED_BYTES), next_passphrase))
+            return self._open_file(next_path, passphrase)
 
     def take_next(self, *, keep_old: bool = False) -> None:
-        """The prepared key takes the place. Raises NotFound where none was prepared."""
-        with self._rotating():
-            waiting = private_files.next_of(self.path)
-            prepared = _state(self._parse(waiting, private_files.read(waiting, "prepare the next key first")))
+        """Replace the key with the prepared one. Raises NotFound if none was prepared."""
+        with self._lock_for_rotation():
+            next_path = private_files.next_of(self.path)
+            prepared = _get_state(self._parse(next_path, private_files.read(next_path, "prepare the next key first")))
             if prepared != self.state:
-                raise Conflict(f"{waiting} is {prepared}, {self.path} is {self.state}", "bring both into one form")
+                raise Conflict(
+                    f"{next_path} is {prepared}, but {self.path} is {self.state}",
+                    "lock or unlock one of them so that they match",
+                )
             private_files.take_next(self.path, keep_old=keep_old)
 
     def old_key(self, public: bytes, passphrase: str | None = None) -> tuple[Path, AgentKey] | None:
-        """The key with this public half among those that rotations kept; None where none that opens is it."""
+        """Return the path and key of the rotated-out key with this public key, or None if none can be opened."""
         for path in private_files.kept_of(self.path):
             try:
-                key = self._opened(path, passphrase)
+                key = self._open_file(path, passphrase)
             except CortexError:
-                continue  # locked otherwise, damaged or not ours: it signs nothing here
+                continue  # another passphrase, damaged, or of another log
             if key.public == public:
                 return path, key
         return None
 
-    def put_back(self, kept: Path) -> Path:
-        """A key that a rotation kept takes the place again. Returns where the newer one is kept from now on."""
-        with self._rotating():
-            return private_files.put_back(self.path, kept)
+    def put_back(self, old_path: Path) -> Path:
+        """Reinstate an old key. Return the path to which the newer key was moved."""
+        with self._lock_for_rotation():
+            return private_files.put_back(self.path, old_path)
 
     def changed(self) -> bool:
-        """Whether the key was ever locked or rotated, as only that of a log is that was begun."""
+        """Check whether the key was ever locked or rotated, which implies that its log was created."""
         others = (private_files.next_of(self.path), *private_files.kept_of(self.path))
         return self.state == "locked" or any(files.stat_or_none(path) is not None for path in others)
 
     @contextmanager
-    def _rotating(self) -> Iterator[None]:
-        self._read(self.path)  # before a lock is made beside a key that is not there
+    def _lock_for_rotation(self) -> Iterator[None]:
+        self._read(self.path)  # avoid creating a lock file for a missing key
         with private_files.exclusive(self.path):
             private_files.refuse_link(self.path)
             yield
 
     @contextmanager
-    def _changing(self) -> Iterator[None]:
-        """Nobody else changes the file, and no key waits that would bring the other form back."""
-        with self._rotating():
-            waiting = private_files.next_of(self.path)
-            if files.stat_or_none(waiting) is not None:
-                raise Conflict(f"a rotation is under way: {waiting}", "finish it first")
+    def _lock_for_change(self) -> Iterator[None]:
+        """Lock the file. Refuse during a rotation, whose next key would undo a change of the passphrase."""
+        with self._lock_for_rotation():
+            next_path = private_files.next_of(self.path)
+            if files.stat_or_none(next_path) is not None:
+                raise Conflict(f"a rotation is in progress: {next_path}", "finish it first")
             yield
 
-    def _opened(self, path: Path, passphrase: str | None) -> AgentKey:
-        held = self._read(path)
-        if isinstance(held, bytes):
-            return AgentKey(NAME, held)
+    def _open_file(self, path: Path, passphrase: str | None) -> AgentKey:
+        stored = self._read(path)
+        if isinstance(stored, bytes):
+            return AgentKey(NAME, stored)
         if passphrase is None:
             raise Locked(f"the admin key {path} is locked", "set CORTEX_ADMIN_PASSPHRASE to its passphrase")
-        return AgentKey(NAME, _unboxed(path, held, passphrase))
+        return AgentKey(NAME, _decrypt_seed(path, stored, passphrase))
 
-    def _read(self, path: Path) -> bytes | _Boxed:
-        return self._parse(path, private_files.read(path, _absent))
+    def _read(self, path: Path) -> bytes | _EncryptedSeed:
+        return self._parse(path, private_files.read(path, _MISSING_HINT))
 
-    def _parse(self, path: Path, text: str) -> bytes | _Boxed:
+    def _parse(self, path: Path, text: str) -> bytes | _EncryptedSeed:
         matched = _PLAIN.fullmatch(text) or _LOCKED.fullmatch(text)
-        held = None
+        stored = None
         if matched is not None:
-            held = decode_seed(matched[2]) if matched.re is _PLAIN else _boxed(matched)
-        if matched is None or held is None:
+            stored = decode_seed(matched[2]) if matched.re is _PLAIN else _parse_encrypted_seed(matched)
+        if matched is None or stored is None:
             raise Unavailable(f"{path} is not an admin key", _hint)
         if matched[1] != self.origin:
             raise Conflict(f"{path} holds the admin key of {matched[1][:80]}, not of {self.origin}", _hint)
-        return held
+        return stored
 
     def _encode(self, seed: bytes, passphrase: str | None) -> str:
         if passphrase is None:
             return f"{_PREFIX} {self.origin} plain {base64.b64encode(seed).decode()}\n"
         salt = os.urandom(argon2id.SALTBYTES)
-        box = SecretBox(_derived(salt, passphrase, self.hardness)).encrypt(seed)
+        box = SecretBox(_derive_key(salt, passphrase, self.hardness)).encrypt(seed)
         hardness = f"{self.hardness.ops} {self.hardness.memory_bytes}"
         return f"{_PREFIX} {self.origin} locked {hardness} {encode_base64(salt + bytes(box))}\n"
 
 
 def origin_in(path: Path) -> str | None:
-    """Of which log the file holds the admin key; None where there is no file. Raises Unavailable for no such key."""
+    """Return the origin in an admin key file, or None if there is no file. Raises Unavailable if it is invalid."""
     try:
-        text = private_files.read(path, _absent)
+        text = private_files.read(path, _MISSING_HINT)
     except NotFound:
         return None
     matched = _PLAIN.fullmatch(text) or _LOCKED.fullmatch(text)
@@ -197,12 +200,12 @@ def origin_in(path: Path) -> str | None:
     return matched[1]
 
 
-def _state(held: bytes | _Boxed) -> State:
-    return "plain" if isinstance(held, bytes) else "locked"
+def _get_state(stored: bytes | _EncryptedSeed) -> State:
+    return "plain" if isinstance(stored, bytes) else "locked"
 
 
-def _boxed(matched: re.Match[str]) -> _Boxed | None:
-    """What a locked file holds; None where no Cortex would write it, or it would take all memory to open."""
+def _parse_encrypted_seed(matched: re.Match[str]) -> _EncryptedSeed | None:
+    """Parse a locked key file. Return None if it is malformed, or if its cost exceeds the limits."""
     try:
         content = decode_base64(matched[4])
     except Corrupt:
@@ -210,29 +213,30 @@ def _boxed(matched: re.Match[str]) -> _Boxed | None:
     ops, memory = int(matched[2]), int(matched[3])
     fits = argon2id.OPSLIMIT_MIN <= ops <= PASSPHRASE_OPS_MAX
     fits = fits and argon2id.MEMLIMIT_MIN <= memory <= PASSPHRASE_MEMORY_BYTES_MAX
-    return _Boxed(KdfCost(ops, memory), content) if fits and len(content) == _BOXED_BYTES else None
+    return _EncryptedSeed(KdfCost(ops, memory), content) if fits and len(content) == _BOXED_BYTES else None
 
 
-def _unboxed(path: Path, held: _Boxed, passphrase: str) -> bytes:
-    salt, box = held.content[: argon2id.SALTBYTES], held.content[argon2id.SALTBYTES :]
+def _decrypt_seed(path: Path, encrypted: _EncryptedSeed, passphrase: str) -> bytes:
+    salt, box = encrypted.content[: argon2id.SALTBYTES], encrypted.content[argon2id.SALTBYTES :]
     try:
-        return SecretBox(_derived(salt, passphrase, held.hardness)).decrypt(box)
+        return SecretBox(_derive_key(salt, passphrase, encrypted.hardness)).decrypt(box)
     except CryptoError:
-        raise Forbidden(f"the passphrase does not open {path}", "give the one that it was locked with") from None
+        raise Forbidden(f"wrong passphrase for {path}", "use the passphrase that the key was locked with") from None
 
 
-def _derived(salt: bytes, passphrase: str, hardness: KdfCost) -> bytes:
+def _derive_key(salt: bytes, passphrase: str, cost: KdfCost) -> bytes:
     if not 0 < len(passphrase) <= limits.PASSPHRASE_CHARS_MAX:
         raise Invalid(
-            f"a passphrase of {len(passphrase)} characters", f"give 1 to {limits.PASSPHRASE_CHARS_MAX} characters"
+            f"invalid passphrase length: {len(passphrase)} characters",
+            f"use 1 to {limits.PASSPHRASE_CHARS_MAX} characters",
         )
     try:
-        # One passphrase, however a keyboard or a system composes its letters.
-        given = unicodedata.normalize("NFKC", passphrase).encode()
-        return argon2id.kdf(SecretBox.KEY_SIZE, given, salt, hardness.ops, hardness.memory_bytes)
+        # Normalize, because keyboards and systems compose accented letters differently.
+        normalized = unicodedata.normalize("NFKC", passphrase).encode()
+        return argon2id.kdf(SecretBox.KEY_SIZE, normalized, salt, cost.ops, cost.memory_bytes)
     except UnicodeEncodeError:
-        raise Invalid("a passphrase that is not text", "give text that UTF-8 can hold") from None
+        raise Invalid("the passphrase is not valid text", "use text that is valid UTF-8") from None
     except SodiumError:
         raise Unavailable(
-            f"{hardness.memory_bytes} bytes of memory to open the admin key cannot be had", "free memory"
+            f"not enough memory to open the admin key: {cost.memory_bytes} bytes are needed", "free some memory"
         ) from None

@@ -1,4 +1,4 @@
-"""The keys that this process has read, ready to sign events."""
+"""A cache of the signing keys that this process has loaded."""
 
 import hmac
 from dataclasses import dataclass
@@ -16,7 +16,7 @@ from cortex.votes.keys.agent_keys import AgentKey
 
 @dataclass(frozen=True, slots=True)
 class EventSigner:
-    """A key that was read, ready to sign; `custody` says who keeps it, `path` where it lies."""
+    """A loaded signing key, with its custody and the path of its file."""
 
     name: str
     public: str
@@ -26,66 +26,70 @@ class EventSigner:
 
 
 class Keyring:
-    """The keys of agents that were read from files, so that each is read once."""
+    """A cache of agents' keys, so that each key file is read once."""
 
     def __init__(self, home: Path, cluster_secret: SeedFile | None = None) -> None:
         self._cluster_secret = cluster_secret
         self.home = home
-        # The file's votes log, once it was seen to have one, and names that are registered in it: both stay.
+        # The log's origin and the registered names seen so far. They can be cached because only a restore undoes them.
         self.origin: str | None = None
         self.registered: set[str] = set()
-        self._held: dict[tuple[str, str], EventSigner] = {}
+        self._signers: dict[tuple[str, str], EventSigner] = {}
 
     def cached_key(self, name: str) -> EventSigner | None:
-        """The key of a registered agent, where it was read before."""
-        return self._held.get((self.origin or "", name)) if name in self.registered else None
+        """Return a registered agent's key if it is already loaded."""
+        return self._signers.get((self.origin or "", name)) if name in self.registered else None
 
     def key_for(self, origin: str, name: str) -> EventSigner | None:
-        """The key that this machine holds of an agent: its own before one that the server keeps for it."""
-        held = self._held.get((origin, name))
-        if held is None:
-            found = agent_keys.find(self.home, origin, name)
-            if found is None:
+        """Return an agent's key on this machine, preferring its own key to one that the server holds for it."""
+        cached = self._signers.get((origin, name))
+        if cached is None:
+            stored = agent_keys.find(self.home, origin, name)
+            if stored is None:
                 return None
-            place = agent_keys.agent_path if found.custody == "agent" else agent_keys.custody_path
-            held = signer(found.key, found.custody, place(self.home, origin, name))
-            self._held[origin, name] = held
-        return held
+            locate = agent_keys.agent_path if stored.custody == "agent" else agent_keys.custody_path
+            cached = signer(stored.key, stored.custody, locate(self.home, origin, name))
+            self._signers[origin, name] = cached
+        return cached
 
     def server_key(self, origin: str, name: str) -> EventSigner:
-        """The key that the server keeps for an agent, made if need be."""
-        place = agent_keys.custody_path(self.home, origin, name)
-        held = signer(agent_keys.make(place, name, origin, self.derive_key(origin, name)), "server", place)
-        self._held[origin, name] = held
-        return held
+        """Return the key that the server holds for an agent, creating it if necessary."""
+        path = agent_keys.custody_path(self.home, origin, name)
+        key = signer(agent_keys.make(path, name, origin, self.derive_key(origin, name)), "server", path)
+        self._signers[origin, name] = key
+        return key
 
     def derive_key(self, origin: str, name: str, previous: bytes = b"") -> AgentKey | None:
-        """An agent's first key, or the one after the public key `previous`, on every member. None without a cluster."""
+        """Derive an agent's first key, or the successor of the public key `previous`, from the cluster's secret.
+
+        Every member derives the same key. Return None outside a cluster.
+        """
         if self._cluster_secret is None or not self._cluster_secret.exists():
             return None
         subject = f"cortex-derived-key/v1\n{origin}\n{name}\n".encode() + previous
         return AgentKey(name, hmac.digest(self._cluster_secret.load_or_make(), subject, "sha256"))
 
     def forget_key(self, origin: str, name: str) -> None:
-        """Read this agent's key anew when next asked for it."""
-        self._held.pop((origin, name), None)
+        """Remove an agent's key from the cache."""
+        self._signers.pop((origin, name), None)
 
     def forget(self) -> None:
-        """Read everything anew when next asked for it: a key may have been rotated elsewhere, or the file restored."""
+        """Clear the cache, because a key may have been rotated elsewhere or the database restored."""
         self.origin = None
         self.registered.clear()
-        self._held.clear()
+        self._signers.clear()
 
 
 def signer(key: AgentKey, custody: Custody, path: Path | None = None) -> EventSigner:
-    """A key ready to sign."""
     signing = SigningKey(key.seed)
     return EventSigner(key.name, bytes(signing.verify_key).hex(), custody, signing, path)
 
 
 def sign(event: Event, *keys: EventSigner) -> Signed:
-    """An event with the signatures of `keys`, in that order. Raises KeyNotValid where others have to sign."""
+    """Sign an event with `keys`, in that order. Raises KeyNotValid if the event requires other keys."""
     if tuple(key.public for key in keys) != events.signers(event):
-        raise KeyNotValid(f"an event of kind {events.kind_of(event)} is to be signed by others", "give their keys")
-    told = events.message(event)
-    return Signed(event, tuple(key.key.sign(told).signature for key in keys))
+        raise KeyNotValid(
+            f"wrong signing keys for an event of kind {events.kind_of(event)}", "pass the keys that the event names"
+        )
+    payload = events.message(event)
+    return Signed(event, tuple(key.key.sign(payload).signature for key in keys))

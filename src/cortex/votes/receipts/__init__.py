@@ -1,1 +1,1 @@
-"""What an agent keeps of its votes, and holding a log against it."""
+"""The receipts that agents keep of their votes, and the comparison of a log with them."""

@@ -1,7 +1,7 @@
-"""Holding a log against what others keep of it: the receipts of agents, and the last checkpoints of witnesses.
+"""Comparison of the votes log with outside evidence: agents' receipts and witnesses' last checkpoints.
 
-Whoever calls this reads what is held outside first, and the log on a later snapshot: a log only grows, so that what is
-missing then was there.
+The caller must read the evidence first, and the log afterwards. A log only grows, so any entry that the evidence covers
+and the log lacks has been lost.
 """
 
 import re
@@ -24,10 +24,11 @@ from cortex.votes.log import Log
 from cortex.votes.receipts import promise, receipt_file
 from cortex.votes.receipts.receipt import AgentReceipt
 
-# Receipts, or some that are put aside or were copied. What is hidden is of other programs, or of an agent so named.
-_KEPT = re.compile(r".+\.receipts(?:\.before-[0-9]+)?|[^.].*\.receipts.*")
-# A file that is to take the place of one of these, as `files` names it.
-_BEGUN = re.compile(rf"\.((.+\.receipts)(?:\.before-[0-9]+)?){re.escape(files.UNFINISHED)}[a-z0-9_]{{8}}")
+# Receipt files, including those set aside or copied. Hidden copies are skipped, since other programs create them, but
+# an agent's own name may start with a dot.
+_RECEIPT_FILE = re.compile(r".+\.receipts(?:\.before-[0-9]+)?|[^.].*\.receipts.*")
+# A temporary file that is being written to replace a receipt file, as `files` names it.
+_UNFINISHED_FILE = re.compile(rf"\.((.+\.receipts)(?:\.before-[0-9]+)?){re.escape(files.UNFINISHED)}[a-z0-9_]{{8}}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +40,7 @@ class HeldReceipt:
 
 
 class ReceiptPlace(NamedTuple):
-    """Where receipts put a ballot: the ballot's key, the entry, and the hash of its leaf."""
+    """The position that receipts claim for a ballot: the ballot's key, the entry index and the leaf hash."""
 
     ballot: str
     idx: int
@@ -48,7 +49,7 @@ class ReceiptPlace(NamedTuple):
 
 @dataclass(slots=True)
 class ReceiptClaim:
-    """What the receipts of one place come to: whose it is, and whether a key of the log signed for it."""
+    """The combined claim of the receipts for one position: the vote's id, and whether the log signed for it."""
 
     vote: str
     proved: bool = False
@@ -57,7 +58,7 @@ class ReceiptClaim:
 
 @dataclass(slots=True)
 class SuspectReceipts:
-    """The receipts of one file that the log may not bear out: `last` has the last one of each ballot, by its key."""
+    """The receipts of one file that may not match the log. `last` has each ballot's last receipt, by its key."""
 
     path: Path
     claims: dict[ReceiptPlace, ReceiptClaim] = field(default_factory=dict)
@@ -66,10 +67,9 @@ class SuspectReceipts:
 
 @dataclass(slots=True)
 class ReceiptsChecked:
-    """How many receipts were compared; those of other logs; those of entries that are not there yet.
+    """Counts of the receipts that were compared, that belong to `others` logs, and that are `ahead` of the log.
 
-    `unfit` are those that the log does not bear out, by their files and the keys of their ballots, if they are
-    `wanted`.
+    If `wanted` is true, `unfit` collects the receipts that do not match the log, by file and ballot key.
     """
 
     wanted: bool = False
@@ -80,231 +80,236 @@ class ReceiptsChecked:
 
 
 def own_files(home: Path, origin: str) -> list[Path]:
-    """The files of receipts of the agents whose keys are kept here, for this log.
+    """Return this log's receipt files on this machine.
 
-    Raises Unavailable where their folder cannot be read: a glob would say that there are none.
+    Raises Unavailable if their folder cannot be read, where a glob would silently return nothing.
     """
     try:
-        return [path for path in _listed(home, origin) if path.name.endswith(".receipts")]
+        return [path for path in _list_agent_folder(home, origin) if path.name.endswith(".receipts")]
     except Corrupt:
-        return []  # no log is called so, which the integrity pass says
+        return []  # the origin is invalid, which the integrity pass reports
 
 
-def _listed(home: Path, origin: str) -> list[Path]:
-    """What lies in the folder of the agents of a log. Raises Corrupt for a name that no log has."""
+def _list_agent_folder(home: Path, origin: str) -> list[Path]:
+    """List the folder of a log's agents. Raises Corrupt for an invalid origin."""
     folder = home / "agents" / agent_keys.log_folder(origin)
     if files.stat_or_none(folder) is None:
         return []
     try:
         return sorted(folder.iterdir())
     except OSError as error:
-        raise Unavailable(f"{folder} cannot be read ({error.strerror})", "make it readable for its owner") from None
+        raise Unavailable(f"cannot read {folder}: {error.strerror}", "make it readable for its owner") from None
 
 
 def drop_reasons(home: Path, origin: str, *facts: str) -> list[str]:
-    """Take the reasons of votes on facts out of the receipts that lie here, also of those put aside.
-
-    Returns what could not be done.
-    """
-    told: list[str] = []
+    """Remove the reasons of votes on these facts from all local receipt files. Return a message for each failure."""
+    failures: list[str] = []
     done: set[Path] = set()
     try:
-        # And what was put aside meanwhile; what others began since holds no more than what they put it in the place of.
+        # Repeat to catch receipts that were set aside meanwhile. New temporary files can be ignored, because they hold
+        # no more than the cleaned files that they replace.
         while new := [
-            path for path in _listed(home, origin) if path not in done and (not done or _KEPT.fullmatch(path.name))
+            path
+            for path in _list_agent_folder(home, origin)
+            if path not in done and (not done or _RECEIPT_FILE.fullmatch(path.name))
         ]:
             done.update(new)
-            told += [left for path in new if (left := _without_reasons(path, facts)) is not None]
+            failures += [failure for path in new if (failure := _drop_reasons_from_file(path, facts)) is not None]
     except CortexError as error:
-        told.append(f"receipts may still hold reasons of votes on it: {error.message}")
-    return told
+        failures.append(f"receipts may still contain reasons of votes on the fact: {error.message}")
+    return failures
 
 
-def _without_reasons(path: Path, facts: tuple[str, ...]) -> str | None:
-    """Take the reasons of votes on facts out of a file. Returns why that could not be done, None where it was.
+def _drop_reasons_from_file(path: Path, facts: tuple[str, ...]) -> str | None:
+    """Remove the reasons of votes on these facts from one file. Return a message on failure, or None.
 
-    What a process that was killed left half written is removed. Where one is at work still, it ends before that.
+    A temporary file left by a killed process is deleted. If a process is still writing it, wait for that first.
     """
-    begun = _BEGUN.fullmatch(path.name)
+    unfinished = _UNFINISHED_FILE.fullmatch(path.name)
     try:
-        if _KEPT.fullmatch(path.name):
+        if _RECEIPT_FILE.fullmatch(path.name):
             receipt_file.drop_reasons(path, *facts)
-        elif begun is not None:
-            receipt_file.remove_left(path, [path.with_name(name) for name in begun.groups()])
+        elif unfinished is not None:
+            receipt_file.remove_left(path, [path.with_name(name) for name in unfinished.groups()])
     except NotFound:
-        pass  # put aside just now, or removed
+        pass  # the file was just set aside or removed
     except CortexError as error:
-        return f"{path} may still hold reasons of votes on it: {error.message}"
+        return f"{path} may still contain reasons of votes on the fact: {error.message}"
     return None
 
 
 def latest_receipts(paths: Iterable[Path]) -> list[HeldReceipt]:
-    """What the files say of each ballot last. Raises NotFound, Corrupt and Unavailable as `receipts` does."""
+    """Return the latest receipt of each ballot in each file. Raises NotFound, Corrupt or Unavailable."""
     return [HeldReceipt(path, receipt) for path in paths for receipt in receipt_file.ballots(path).values()]
 
 
 class OutsideEvidence:
-    """Holds a log against what is outside, and says where it does not fit.
+    """A comparison of the log with receipts and witnesses' notes, which reports mismatches as findings.
 
-    `own` are files of receipts for which what is promised beyond the end counts as lost: the whole log is here, and a
-    promise is made once the entry is.
+    `own` are the local receipt files. In those, a promise beyond the end of the log means that an entry was lost,
+    because this node has the complete log and promises only entries that exist.
     """
 
     def __init__(self, findings: Findings, own: set[Path], checked: ReceiptsChecked) -> None:
         self._findings, self._own, self._checked = findings, own, checked
 
-    def notes(self, tx: Tx, log: Log, held: Iterable[WitnessNote]) -> None:
-        """Compare notes with the log on a snapshot that is later than they are."""
-        at = _Comparing(tx, log, self._findings, self._own, self._checked)
-        for note in held:
-            compare_note(logs.open_log(tx), log.size, note, self._findings, at.explain_loss)
+    def notes(self, tx: Tx, log: Log, notes: Iterable[WitnessNote]) -> None:
+        """Compare notes with the log. The snapshot of `tx` must be later than the notes."""
+        comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
+        for note in notes:
+            compare_note(logs.open_log(tx), log.size, note, self._findings, comparison.explain_loss)
 
-    def doubtful(self, tx: Tx, log: Log, held: Iterable[AgentReceipt]) -> list[bool]:
-        """For each receipt whether it is of this log and its entry is not there.
+    def doubtful(self, tx: Tx, log: Log, receipts: Iterable[AgentReceipt]) -> list[bool]:
+        """Return, for each receipt, whether it belongs to this log but its entry is missing.
 
-        That is no finding yet: a later line may put the ballot at another place, or nothing may bear the receipt out.
+        That is not yet a finding. A later receipt may give the ballot another index, or the log may never have signed
+        for this one.
         """
-        at = _Comparing(tx, log, self._findings, self._own, self._checked)
-        return [at.doubts(receipt) for receipt in held]
+        comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
+        return [comparison.doubts(receipt) for receipt in receipts]
 
-    def weigh(self, tx: Tx, log: Log, held: Iterable[AgentReceipt], doubtful: SuspectReceipts) -> None:
-        """Add to what is doubtful some receipts that are. None can take away what another one of the place shows."""
-        at = _Comparing(tx, log, self._findings, self._own, self._checked)
-        for receipt in held:
+    def weigh(self, tx: Tx, log: Log, receipts: Iterable[AgentReceipt], suspects: SuspectReceipts) -> None:
+        """Add receipts to the suspects' claims. A receipt can strengthen the claim for a position, never weaken it."""
+        comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
+        for receipt in receipts:
             with unforeseen(self._findings, "the receipts", origin=log.origin):
-                at.weigh(receipt, doubtful.claims)
+                comparison.weigh(receipt, suspects.claims)
             if self._checked.wanted:
-                doubtful.last[receipt.key] = receipt
+                suspects.last[receipt.key] = receipt
 
-    def receipts(self, tx: Tx, log: Log, doubtful: SuspectReceipts, places: Iterable[ReceiptPlace]) -> None:
-        """Compare some of the places with the log, on a snapshot that is later than the receipts."""
-        at = _Comparing(tx, log, self._findings, self._own, self._checked)
+    def receipts(self, tx: Tx, log: Log, suspects: SuspectReceipts, places: Iterable[ReceiptPlace]) -> None:
+        """Compare the claims for `places` with the log. The snapshot of `tx` must be later than the receipts."""
+        comparison = _SnapshotComparison(tx, log, self._findings, self._own, self._checked)
         for place in places:
             with unforeseen(self._findings, "the receipts", origin=log.origin):
-                at.receipt(doubtful, place)
+                comparison.receipt(suspects, place)
 
 
-class _Comparing:
+class _SnapshotComparison:
     def __init__(self, tx: Tx, log: Log, findings: Findings, own: set[Path], checked: ReceiptsChecked) -> None:
         self._tx, self._log, self._findings, self._own, self.checked = tx, log, findings, own, checked
         self._vkeys: list[str] | None = None
-        self._turns: list[RestorePoint] | None = None
+        self._restore_points: list[RestorePoint] | None = None
 
     def doubts(self, receipt: AgentReceipt) -> bool:
-        """Whether a receipt of this log has another entry than the log; counts it."""
+        """Count a receipt, and check whether it belongs to this log but does not match its entry."""
         if receipt.ballot.get("log") != self._log.origin:
             self.checked.others += 1
             return False
         self.checked.compared += 1
-        there = receipt.idx < self._log.size
-        return not there or self._leaf_hash(receipt.idx) != merkle.leaf_hash(receipt.leaf.encode())
+        exists = receipt.idx < self._log.size
+        return not exists or self._read_leaf_hash(receipt.idx) != merkle.leaf_hash(receipt.leaf.encode())
 
     def weigh(self, receipt: AgentReceipt, claims: dict[ReceiptPlace, ReceiptClaim]) -> None:
-        """Add a receipt to what is claimed of its place."""
+        """Add a receipt to the claim for its position."""
         place = ReceiptPlace(receipt.key, receipt.idx, merkle.leaf_hash(receipt.leaf.encode()))
         claim = claims.setdefault(place, ReceiptClaim(receipt.id))
-        claim.proved = claim.proved or self._proved(receipt, place.hashed)
-        claim.promised = claim.promised or (not claim.proved and self._promised(receipt, place.hashed))
+        claim.proved = claim.proved or self._has_valid_proof(receipt, place.hashed)
+        claim.promised = claim.promised or (not claim.proved and self._has_valid_promise(receipt, place.hashed))
 
-    def receipt(self, doubtful: SuspectReceipts, place: ReceiptPlace) -> None:
-        """Compare what receipts say of a place with the log."""
-        claim = doubtful.claims[place]
+    def receipt(self, suspects: SuspectReceipts, place: ReceiptPlace) -> None:
+        """Compare the claim for one position with the log."""
+        claim = suspects.claims[place]
         if place.idx < self._log.size:
-            if self._leaf_hash(place.idx) != place.hashed:
+            if self._read_leaf_hash(place.idx) != place.hashed:
                 broken = claim.promised and not claim.proved
                 code = "PROMISE_BROKEN" if broken else "RECEIPT_MISSING"
-                self._add(code, doubtful, place, "another entry stands in its place")
+                self._report_mismatch(code, suspects, place, "a different entry is at its index")
         elif claim.proved:
-            self._add("RECEIPT_MISSING", doubtful, place, f"the log has {self._log.size} entries")
-        elif claim.promised and doubtful.path in self._own:
-            self._add("PROMISE_BROKEN", doubtful, place, f"the log has {self._log.size} entries")
+            self._report_mismatch("RECEIPT_MISSING", suspects, place, f"the log has only {self._log.size} entries")
+        elif claim.promised and suspects.path in self._own:
+            self._report_mismatch("PROMISE_BROKEN", suspects, place, f"the log has only {self._log.size} entries")
         else:
             self.checked.ahead += 1
 
-    def _leaf_hash(self, idx: int) -> bytes | None:
+    def _read_leaf_hash(self, idx: int) -> bytes | None:
         try:
             return merkle.leaf_hash(logs.leaf_at(self._tx, self._log.origin, idx))
         except PASSING:
             raise
         except UNFORESEEN:
-            return None  # the integrity pass says what is wrong with it
+            return None  # the integrity pass reports the damaged leaf
 
-    def _promised(self, receipt: AgentReceipt, hashed: bytes) -> bool:
-        """Whether a key of the log promised the place of the entry."""
+    def _has_valid_promise(self, receipt: AgentReceipt, hashed: bytes) -> bool:
+        """Check whether a key of the log promised this leaf at this index."""
         if receipt.promise is None:
             return False
         try:
-            given = promise.verify(receipt.promise, self._keys(), self._log.origin)
+            signed = promise.verify(receipt.promise, self._list_vkeys(), self._log.origin)
         except CortexError:
             return False
-        return (given.idx, given.leaf_hash) == (receipt.idx, hashed)
+        return (signed.idx, signed.leaf_hash) == (receipt.idx, hashed)
 
-    def _proved(self, receipt: AgentReceipt, hashed: bytes) -> bool:
-        """Whether a key of the log signed for the entry."""
+    def _has_valid_proof(self, receipt: AgentReceipt, hashed: bytes) -> bool:
+        """Check whether the receipt proves the entry against a checkpoint that a key of the log signed."""
         if receipt.proof is None:
             return False
         try:
-            idx, _ = proof.verify(receipt.proof, hashed, self._keys(), origin=self._log.origin)
+            idx, _ = proof.verify(receipt.proof, hashed, self._list_vkeys(), origin=self._log.origin)
         except CortexError:
             return False
         return idx == receipt.idx
 
-    def _keys(self) -> list[str]:
-        """Every key that ever signed for the log."""
+    def _list_vkeys(self) -> list[str]:
+        """Return every key that has ever signed for the log."""
         if self._vkeys is None:
             self._vkeys = signing_vkeys(self._tx, self._log)
         return self._vkeys
 
-    def _add(self, code: str, doubtful: SuspectReceipts, place: ReceiptPlace, told: str) -> None:
+    def _report_mismatch(self, code: str, suspects: SuspectReceipts, place: ReceiptPlace, problem: str) -> None:
         if self.checked.wanted:
-            self.checked.unfit.setdefault(doubtful.path, {})[place.ballot] = doubtful.last[place.ballot]
-        named = f"the vote {doubtful.claims[place].vote[:64]} of which {doubtful.path.name} has a receipt"
-        self._fail(code, f"{named}: {told}{self.explain_loss(place.idx)}", place.idx)
+            self.checked.unfit.setdefault(suspects.path, {})[place.ballot] = suspects.last[place.ballot]
+        subject = f"the vote {suspects.claims[place].vote[:64]}, which has a receipt in {suspects.path.name}"
+        self._fail(code, f"{subject}: {problem}{self.explain_loss(place.idx)}", place.idx)
 
     def explain_loss(self, entry: int) -> str:
-        """What the log itself says of why an entry that was there before is not: it was put back."""
-        if self._turns is None:
-            self._turns = restore_points(self._tx, self._log)
-        told = next((turn.told for turn in reversed(self._turns) if turn.entry <= entry), None)
-        if told is None:
+        """Return a message suffix if a restore that the log records explains a lost entry."""
+        if self._restore_points is None:
+            self._restore_points = list_restore_points(self._tx, self._log)
+        description = next((point.told for point in reversed(self._restore_points) if point.entry <= entry), None)
+        if description is None:
             return ""
-        return f"; {told}, and `cortex vote-ledger resubmit` hands in again what agents have receipts of"
+        return (
+            f"; {description}, so run `cortex vote-ledger resubmit` to recover the votes that agents have receipts for"
+        )
 
-    def _fail(self, code: str, told: str, entry: int | None = None) -> None:
-        self._findings.add(code, told, origin=self._log.origin, entry=entry)
+    def _fail(self, code: str, message: str, entry: int | None = None) -> None:
+        self._findings.add(code, message, origin=self._log.origin, entry=entry)
 
 
 @dataclass(frozen=True, slots=True)
 class RestorePoint:
-    """An entry from which the log went on from a backup, or with another node's key, and what is told of that."""
+    """An entry at which the log was resumed after a restore or a change of node key, with a description."""
 
     entry: int
     told: str
 
 
-def restore_points(tx: Tx, log: Log) -> list[RestorePoint]:
-    """Where the log was put back, the first one first."""
-    found, before = [], ""
-    for event in _keyed(tx):
+def list_restore_points(tx: Tx, log: Log) -> list[RestorePoint]:
+    """Return the points at which the log was restored, oldest first."""
+    points, previous_vkey = [], ""
+    for event in _iter_vkey_events(tx):
         if isinstance(event, LogRestored):
-            same = event.vkey == before
-            how = "was put back from a backup" if same else "was put back from a backup, or given another node key,"
-            found.append(RestorePoint(event.size, f"the log {how} at entry {event.size}"))
-        before = event.vkey
+            same = event.vkey == previous_vkey
+            how = "was restored from a backup" if same else "was restored from a backup, or given another node key,"
+            points.append(RestorePoint(event.size, f"the log {how} at entry {event.size}"))
+        previous_vkey = event.vkey
     if checkpoint_signing.checkpoint_state(tx).restored:
-        told = f"the log was put back from a backup at entry {log.size} and waits for `cortex vote-ledger init`"
-        found.append(RestorePoint(log.size, told))
-    return found
+        description = (
+            f"the log was restored from a backup at entry {log.size} and is waiting for `cortex vote-ledger init`"
+        )
+        points.append(RestorePoint(log.size, description))
+    return points
 
 
 def signing_vkeys(tx: Tx, log: Log) -> list[str]:
-    """The keys that sign for the log, and those that did before it was restored."""
-    return list(dict.fromkeys([log.vkey, *(event.vkey for event in _keyed(tx))]))
+    """Return the log's current signing key, followed by its earlier ones."""
+    return list(dict.fromkeys([log.vkey, *(event.vkey for event in _iter_vkey_events(tx))]))
 
 
-def _keyed(tx: Tx) -> Iterator[Genesis | LogRestored]:
-    """The events that name a key for the log, the first one first."""
-    # As bytes: a text that is no UTF-8 would end the reading.
+def _iter_vkey_events(tx: Tx) -> Iterator[Genesis | LogRestored]:
+    """Yield the events that name a signing key for the log, oldest first."""
+    # Read bytes, because invalid UTF-8 in a text column would abort the query.
     rows: Any = tx.execute(
         "SELECT kind, CAST(event AS BLOB) FROM vote_ledger WHERE kind IN ('genesis', 'restored') ORDER BY id"
     )
@@ -314,6 +319,6 @@ def _keyed(tx: Tx) -> Iterator[Genesis | LogRestored]:
         except PASSING:
             raise
         except UNFORESEEN:
-            continue  # the integrity pass says what is wrong with it
-        assert isinstance(decoded, Genesis | LogRestored), "these kinds are these events"
+            continue  # the integrity pass reports the damaged leaf
+        assert isinstance(decoded, Genesis | LogRestored), "the query selects only these kinds"
         yield decoded

@@ -1,4 +1,4 @@
-"""Reading files of receipts a part at a time, from where a reading before left off, or for some ballots alone."""
+"""A reader of receipt files that works in chunks, and can resume from an earlier run or reread single lines."""
 
 import hashlib
 from collections.abc import Iterable, Iterator
@@ -14,49 +14,49 @@ from cortex.votes.receipts import receipt_file
 from cortex.votes.receipts.receipt import AgentReceipt
 from cortex.votes.receipts.receipt_file import ReceiptsFile
 
-# How much of a file of receipts is held at a time.
+# The amount of a receipt file that is held in memory at a time.
 RECEIPTS_PART_BYTES = 4 << 20
 
-# How much at the beginning and before a mark is compared: what is there never changes but where a file is replaced.
+# The bytes compared at the start of a file and before a mark. They change only if the file was replaced.
 _COMPARED_BYTES = 4 << 10
 
 
 @dataclass(frozen=True, slots=True)
 class PlacedReceipt:
-    """A receipt, and where its line begins in the file."""
+    """A receipt and the offset of its line in the file."""
 
     place: int
     receipt: AgentReceipt
 
 
 class ReceiptsReading:
-    """A file of receipts that is read in parts, so that none has to be held but these.
+    """A chunked reader of one receipt file. Call `close` when done.
 
-    With a `mark` that the file still has, from there on. With `lenient` lines that are no receipts are passed over, up
-    to RECEIPTS_ODD_MAX of them. Closed by `close`.
+    If the file still matches `mark`, reading resumes there. With `lenient`, up to RECEIPTS_ODD_MAX invalid lines are
+    skipped.
     """
 
     def __init__(self, path: Path, mark: ReceiptsMark | None = None, *, lenient: bool = False) -> None:
         self.path, self._mark = path, mark
-        # What is wrong with the lines that were passed over.
+        # The errors of the lines that were skipped.
         self.odd: list[Corrupt] = []
         self._lenient = lenient
-        # Where the reading began.
+        # The offset at which reading started.
         self.start = 0
         self._stack = ExitStack()
         self._file: ReceiptsFile | None = None
         self._lines: Iterator[tuple[int, AgentReceipt]] = iter(())
 
     def open(self) -> bool:
-        """Open the file; whether there is one. This and `part` raise what `receipt_file.read` does."""
+        """Open the file and return whether it exists. Raises the same errors as `receipt_file.read`."""
         self._file = self._stack.enter_context(
             receipt_file.open_receipts(self.path, self.odd if self._lenient else None)
         )
         if self._file is not None:
             mark = self._mark
-            with self._reading():
-                known = mark is not None and mark == _marked(self._file, mark.offset)
-            if mark is not None and known:
+            with self._translate_errors():
+                mark_matches = mark is not None and mark == _compute_mark(self._file, mark.offset)
+            if mark is not None and mark_matches:
                 self.start = mark.offset
             self._lines = self._file.placed(self.start)
         return self._file is not None
@@ -67,40 +67,40 @@ class ReceiptsReading:
 
     @property
     def end(self) -> int:
-        """Where the whole lines end."""
+        """The offset at which the last complete line ends."""
         return 0 if self._file is None else self._file.end
 
     def part(self) -> list[PlacedReceipt]:
-        """The next receipts, about RECEIPTS_PART_BYTES of them; none at the end."""
-        found: list[PlacedReceipt] = []
-        with self._reading():
-            for place, receipt in islice(self._lines, limits.RECEIPTS_PART):
-                found.append(PlacedReceipt(place, receipt))
-                if place - found[0].place >= RECEIPTS_PART_BYTES:
+        """Return the next receipts, up to about RECEIPTS_PART_BYTES. Return an empty list at the end."""
+        chunk: list[PlacedReceipt] = []
+        with self._translate_errors():
+            for offset, receipt in islice(self._lines, limits.RECEIPTS_PART):
+                chunk.append(PlacedReceipt(offset, receipt))
+                if offset - chunk[0].place >= RECEIPTS_PART_BYTES:
                     break
-        return found
+        return chunk
 
     def reread_at(self, places: Iterable[int]) -> None:
-        """Let `part` give the receipts that begin there, in this order. To be asked for after the last part."""
+        """Make `read_chunk` return the receipts at these offsets, in order. Call this only after the last chunk."""
         self._lines = iter(()) if self._file is None else self._file.at(places)
 
     def mark(self, offset: int | None = None) -> ReceiptsMark | None:
-        """What to remember of the file up to `offset`, by default its end. To be asked for after the last part."""
+        """Return the mark for `offset`, by default the end of the file. Call this only after the last chunk."""
         if self._file is None:
             return None
-        with self._reading():
-            return _marked(self._file, self._file.end if offset is None else min(offset, self._file.end))
+        with self._translate_errors():
+            return _compute_mark(self._file, self._file.end if offset is None else min(offset, self._file.end))
 
     @contextmanager
-    def _reading(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except OSError as error:
-            raise Unavailable(f"{self.path} cannot be read ({error.strerror})", "check the disk") from None
+            raise Unavailable(f"cannot read {self.path}: {error.strerror}", "check the disk") from None
 
 
-def _marked(file: ReceiptsFile, offset: int) -> ReceiptsMark | None:
-    """The mark at a place; None where the file does not reach there."""
+def _compute_mark(file: ReceiptsFile, offset: int) -> ReceiptsMark | None:
+    """Return the mark for an offset, or None if the offset is outside the file."""
     if not 0 < offset <= file.end:
         return None
     before = min(offset, _COMPARED_BYTES)
@@ -109,11 +109,11 @@ def _marked(file: ReceiptsFile, offset: int) -> ReceiptsMark | None:
 
 
 def lacks_ballot(path: Path, ballot: str, idx: int, leaf: str | None = None) -> bool:
-    """Whether the file does not say of a ballot that it stands at that place of the log, in this leaf if one is given.
+    """Check whether the file has no receipt of the ballot at index `idx` (and with this `leaf`, if set).
 
-    Another ballot with the same id may have stood there before a backup came back. Raises Corrupt and Unavailable as
-    `receipt_file.read` does.
+    The leaf matters because another ballot with the same id may have had that index before a restore. Raises Corrupt
+    and Unavailable like `receipt_file.read`.
     """
     with receipt_file.open_receipts(path) as file:
-        held = () if file is None else file.of_ballot(ballot)
-        return not any(found.idx == idx and (leaf is None or leaf == found.leaf) for found in held)
+        receipts = () if file is None else file.of_ballot(ballot)
+        return not any(receipt.idx == idx and (leaf is None or leaf == receipt.leaf) for receipt in receipts)

@@ -1,4 +1,4 @@
-"""What an agent keeps of a vote it signed: its ballot, where the log put it, and the log's word or proof of that."""
+"""An agent's receipt for a vote that it signed."""
 
 import hashlib
 from typing import Annotated
@@ -25,9 +25,9 @@ _leaves = msgspec.json.Decoder(_BallotLeaf)
 
 
 class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
-    """What the agent signed, where the log put it, and what the log gave as its word (promise) or its proof.
+    """A signed ballot, its entry in the log, and the log's promise or proof of that entry.
 
-    The ballot holds a salted digest of its `reason`: with the text and the `salt` it can be handed in again whole.
+    The ballot has only a salted digest of its reason, so `reason` and `salt` are needed to resubmit it completely.
     """
 
     ballot: dict[str, str | int | None]
@@ -42,36 +42,37 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
     def __post_init__(self) -> None:
         ballot_id = self.ballot.get("id")
         if not isinstance(ballot_id, str) or not 0 < len(ballot_id) <= limits.NAME_CHARS_MAX:
-            raise ValueError("a ballot without an id")
+            raise ValueError("the ballot has no valid id")
 
     @property
     def id(self) -> str:
-        """The id of the ballot."""
         return str(self.ballot["id"])
 
     @property
     def key(self) -> str:
-        """What tells the ballot from every other: two may have one id, where a vote was cast anew after a restore."""
+        """A hash that identifies the ballot. Its id does not, since a vote may be recast after a restore."""
         return hashlib.sha256(msgspec.json.encode(self.ballot, order="sorted")).hexdigest()
 
     @property
     def is_of_its_leaf(self) -> bool:
-        """Whether the leaf holds the ballot, at the place that the receipt names."""
+        """Whether the leaf contains this ballot and the index that the receipt states."""
         try:
-            told = _leaves.decode(self.leaf)
+            decoded = _leaves.decode(self.leaf)
         except (msgspec.DecodeError, RecursionError):
             return False
-        return (told.event, told.idx) == (self.ballot, self.idx)
+        return (decoded.event, decoded.idx) == (self.ballot, self.idx)
 
     @classmethod
     def of_leaf(cls, leaf: bytes, promise: str | None = None, proof: str | None = None) -> "AgentReceipt":
-        """The receipt of the ballot in a leaf of the log."""
-        told = _leaves.decode(leaf)
+        decoded = _leaves.decode(leaf)
         text = leaf.decode()
-        return cls(ballot=told.event, sig=told.sigs[0], idx=told.idx, leaf=text, promise=promise, proof=proof)
+        return cls(ballot=decoded.event, sig=decoded.sigs[0], idx=decoded.idx, leaf=text, promise=promise, proof=proof)
 
     def after(self, before: "AgentReceipt") -> "AgentReceipt":
-        """The receipt with what an earlier one of its ballot holds beyond it: of the same entry, the reason of any."""
+        """Fill in gaps from an earlier receipt of the same ballot.
+
+        The reason is always carried over, but the promise and proof only if the entry is the same.
+        """
         later = msgspec.structs.replace(
             self,
             reason=before.reason if self.reason is UNSET else self.reason,
@@ -86,15 +87,15 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
         )
 
     def explains(self, fact: str) -> bool:
-        """Whether it holds the reason of a vote on a fact."""
+        """Check whether this is a vote on `fact` and includes its reason."""
         return self.ballot.get("fact") == fact and self.reason is not UNSET
 
     def without_reason(self, fact: str) -> "AgentReceipt":
-        """The same receipt; where its vote is on this fact, without the reason."""
+        """Return the receipt without its reason if the vote is on `fact`, or else unchanged."""
         return msgspec.structs.replace(self, reason=UNSET, salt=UNSET) if self.explains(fact) else self
 
     def explained(self, reason: str | None, salt: bytes | None) -> "AgentReceipt":
-        """The same receipt with the reason of its ballot, where there is one."""
+        """Return the receipt with the ballot's reason and salt, if there are any."""
         if reason is None or salt is None:
             return self
         return msgspec.structs.replace(self, reason=reason, salt=salt.hex())

@@ -1,7 +1,7 @@
-"""The receipts an agent keeps of its votes, outside the server's reach: one file, one JSON line each, only appended to.
+"""An agent's receipt file: append-only, one JSON object per line, and outside the server's control.
 
-With them it is found when a vote was dropped or changed, and votes can be handed in again after an old backup came
-back. A file is replaced only to put receipts aside, or to take out the reasons of votes on a fact that is forgotten.
+Receipts reveal a dropped or changed vote, and allow votes to be resubmitted after an old backup is restored. The file
+is rewritten only to set receipts aside, or to remove the reasons of votes on a forgotten fact.
 """
 
 import io
@@ -20,73 +20,77 @@ from cortex.errors import Corrupt, Invalid, NotFound, TooLarge, Unavailable
 from cortex.votes.receipts.receipt import AgentReceipt
 
 RECEIPTS_BYTES_MAX = 4 << 30
-# How many lines of a file that are no receipts a verification passes over.
+# The number of invalid lines that a verification skips in one file.
 RECEIPTS_ODD_MAX = 1_000
 
 _BEGINNING = b'{"ballot":'
 _BLOCK_BYTES = 1 << 16
 
-_hint = "compare with a copy of the file; what the lines before it hold is in order"
-_absent = "receipts come with votes"
+_hint = "compare with a copy of the file; the earlier lines are intact"
+_MISSING_HINT = "a receipt file is created by the agent's first vote"
 
 _decoder = msgspec.json.Decoder(AgentReceipt)
-# Bytes that are no UTF-8 and depth are not told as a DecodeError.
+# Invalid UTF-8 and excessive nesting do not raise DecodeError.
 _DAMAGED = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 
 
 def append(path: Path, receipt: AgentReceipt) -> None:
-    """Add a receipt at the end of the file, on the disk when this returns; the file is made (0600) if need be.
+    """Durably append a receipt, creating the file with mode 0600 if necessary.
 
-    What a crash left of a last line is cut off first. Raises Invalid and TooLarge for what could not be read back,
-    Corrupt where the file ends in something else, Unavailable where it cannot be written: it is then as it was.
+    A partial last line left by a crash is removed first. Raises Invalid or TooLarge for a receipt that could not be
+    read back, Corrupt if the file ends in other data, and Unavailable if the write fails. The file is then unchanged.
     """
-    line = _line(receipt)
+    line = _encode_checked(receipt)
     try:
-        with private_files.locked_file(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, _absent) as handle:
+        with private_files.locked_file(path, os.O_RDWR | os.O_APPEND | os.O_CREAT, _MISSING_HINT) as handle:
             _append(handle, path, line)
     except OSError as error:
         raise Unavailable(
-            f"the receipt of {receipt.id} cannot be written to {path} ({error.strerror})",
-            "free space or make it writable, and ask for the receipt again",
+            f"cannot write the receipt of {receipt.id} to {path}: {error.strerror}",
+            "free disk space or make the file writable, then request the receipt again",
         ) from None
 
 
 def read(path: Path) -> Iterator[AgentReceipt]:
-    """The receipts in the order in which they came; none where there is no file.
+    """Yield the receipts in file order, or nothing if the file is missing.
 
-    What a crash left of a last line is passed over. Raises Corrupt naming the line for any other damage.
+    A partial last line left by a crash is skipped. Any other damage raises Corrupt with the line number.
     """
-    with open_receipts(path) as found:
-        if found is not None:
-            yield from (receipt for _, receipt in found.placed())
+    with open_receipts(path) as file:
+        if file is not None:
+            yield from (receipt for _, receipt in file.placed())
 
 
 @contextmanager
 def open_receipts(path: Path, odd: list[Corrupt] | None = None) -> Iterator["ReceiptsFile | None"]:
-    """The file as it is now, to be read; None where there is none.
+    """Open a snapshot of the file for reading. Yield None if it is missing.
 
-    With `odd` lines that are no receipts are passed over: what is wrong with them is added to it.
+    If `odd` is a list, invalid lines are skipped and their errors are appended to it.
     """
     try:
-        handle = private_files.open_private(path, os.O_RDONLY, _absent)
+        handle = private_files.open_private(path, os.O_RDONLY, _MISSING_HINT)
     except NotFound:
         yield None
         return
     with os.fdopen(handle, "rb") as file:
         try:
-            # Whole lines never change again. Only what follows them may, so it is read while nobody appends.
+            # Complete lines never change. Only the tail can, so read it under the lock that appends take.
             with locked(handle, path):
                 size = os.fstat(handle).st_size
-                end = _end_of_lines(handle, path, size) if odd is None else _end_of_all(handle, path, size, odd)
+                end = (
+                    _find_end_of_lines(handle, path, size)
+                    if odd is None
+                    else _find_end_leniently(handle, path, size, odd)
+                )
                 tail = _read_at(handle, size - end, end)
             yield ReceiptsFile(file, path, end, tail, odd)
         except OSError as error:
-            raise Unavailable(f"{path} cannot be read ({error.strerror})", "check the disk") from None
+            raise Unavailable(f"cannot read {path}: {error.strerror}", "check the disk") from None
 
 
 @dataclass(frozen=True, slots=True)
 class ReceiptsFile:
-    """An open file of receipts: where its whole lines end, and what follows them."""
+    """An open receipt file. Its complete lines end at the offset `end`, and `tail` is the rest."""
 
     file: io.BufferedReader
     path: Path
@@ -95,191 +99,199 @@ class ReceiptsFile:
     odd: list[Corrupt] | None = None
 
     def placed(self, start: int = 0, mentioning: bytes = b"") -> Iterator[tuple[int, AgentReceipt]]:
-        """Each receipt from the line on that begins at `start`, with where its line begins.
+        """Yield each receipt with its offset, beginning with the line at `start`.
 
-        With `mentioning` only those whose line holds that; far quicker than reading every receipt.
+        With `mentioning`, decode only the lines that contain those bytes, which is much faster.
         """
-        return _placed(self.file, self.path, self.end, self.tail, start, mentioning, self.odd)
+        return _iter_with_offsets(self.file, self.path, self.end, self.tail, start, mentioning, self.odd)
 
     def of_ballot(self, ballot: str) -> Iterator[AgentReceipt]:
-        """Each receipt of a ballot with this id."""
-        named = msgspec.json.encode(ballot)
-        return (receipt for _, receipt in self.placed(mentioning=named) if receipt.id == ballot)
+        """Yield every receipt of the ballots with this id."""
+        encoded_id = msgspec.json.encode(ballot)
+        return (receipt for _, receipt in self.placed(mentioning=encoded_id) if receipt.id == ballot)
 
     def at(self, places: Iterable[int]) -> Iterator[tuple[int, AgentReceipt]]:
-        """The receipts whose lines begin at these places; once all were read that are to be."""
-        return ((place, self._line_at(place)) for place in places)
+        """Yield the receipts at these offsets. This moves the file position, so finish sequential reading first."""
+        return ((place, self._read_line_at(place)) for place in places)
 
-    def _line_at(self, place: int) -> AgentReceipt:
+    def _read_line_at(self, place: int) -> AgentReceipt:
         self.file.seek(place)
         line = self.tail if place == self.end else self.file.readline(limits.RECEIPT_LINE_BYTES_MAX + 1)
-        return _decoded(line, f"{self.path}, at byte {place}")
+        return _decode_line(line, f"{self.path}, at byte {place}")
 
     def part(self, count: int, offset: int) -> bytes:
-        """Some bytes of it; once all receipts were read that are to be."""
+        """Read raw bytes. This moves the file position, so finish sequential reading first."""
         return _read_at(self.file.fileno(), count, offset)
 
 
 def ballots(path: Path) -> dict[str, AgentReceipt]:
-    """What is known of each ballot, by its key, in the order in which they were told of last.
+    """Return the merged receipt of each ballot by its key, ordered by its last line in the file.
 
-    A later line about the same entry adds to it or replaces its proof. One that puts the ballot at another place
-    of the log (handed in again after a restored backup) stands for itself, and so does another ballot of the same id.
+    A later line for the same entry adds to the receipt or replaces its proof. A line that gives the ballot another
+    index (after a resubmission) replaces the receipt. Different ballots with the same id stay separate.
     """
-    return _known(path, read(path))
+    return _merge_by_ballot(path, read(path))
 
 
 def latest(path: Path, ballot: str | None = None) -> dict[str, AgentReceipt]:
-    """As `ballots`, or of this one alone, by their ids: of several ballots with one id the one told of last."""
+    """Like `read_ballots`, but keyed by id and optionally limited to one id. The last ballot with an id wins."""
     if ballot is None:
         return {receipt.id: receipt for receipt in ballots(path).values()}
     with open_receipts(path) as file:
-        known = {} if file is None else _known(path, file.of_ballot(ballot))
+        known = {} if file is None else _merge_by_ballot(path, file.of_ballot(ballot))
     return {receipt.id: receipt for receipt in known.values()}
 
 
 def put_aside(path: Path, aside: Path, unfit: Mapping[str, AgentReceipt]) -> int:
-    """Move what is said of ballots to the new file `aside`; the rest stays. Returns of how many.
+    """Move the receipts of some ballots to the new file `aside`. Return the number of ballots moved.
 
-    `unfit` has for each key the last receipt of the ballot; where another place of the log is known by now, it stays.
+    `unfit` maps each ballot's key to its last receipt. A ballot that has received a new index since then stays.
     """
     try:
-        with private_files.locked_file(path, os.O_RDWR, _absent) as handle:
-            known = _known(path, (receipt for receipt in _all(handle, path) if receipt.key in unfit))
+        with private_files.locked_file(path, os.O_RDWR, _MISSING_HINT) as handle:
+            known = _merge_by_ballot(path, (receipt for receipt in _iter_locked(handle, path) if receipt.key in unfit))
             moved = {name for name, now in known.items() if (now.idx, now.leaf) == (unfit[name].idx, unfit[name].leaf)}
             if moved:
                 with files.new_file(aside) as file:
-                    file.writelines(_encoded(receipt) for receipt in _all(handle, path) if receipt.key in moved)
+                    file.writelines(
+                        _encode_line(receipt) for receipt in _iter_locked(handle, path) if receipt.key in moved
+                    )
                 with files.replace_file(path.resolve()) as file:
-                    file.writelines(_encoded(receipt) for receipt in _all(handle, path) if receipt.key not in moved)
+                    file.writelines(
+                        _encode_line(receipt) for receipt in _iter_locked(handle, path) if receipt.key not in moved
+                    )
             return len(moved)
     except OSError as error:
-        raise Unavailable(f"{path} cannot be replaced ({error.strerror})", "make its folder writable") from None
+        raise Unavailable(f"cannot replace {path}: {error.strerror}", "make its folder writable") from None
 
 
 def drop_reasons(path: Path, *facts: str) -> bool:
-    """Take out the reasons of votes on facts that are to be forgotten. Returns whether there were any."""
-    if len(facts) == 1 and not _mentions(path, facts[0]):
+    """Remove the reasons of votes on facts that are being forgotten. Return whether there were any."""
+    if len(facts) == 1 and not _contains_fact_id(path, facts[0]):
         return False
     forgotten = frozenset(facts)
 
-    def cleaned(receipt: AgentReceipt) -> AgentReceipt:
+    def strip_reason(receipt: AgentReceipt) -> AgentReceipt:
         fact = str(receipt.ballot.get("fact"))
         return receipt.without_reason(fact) if fact in forgotten else receipt
 
     try:
-        with private_files.locked_file(path, os.O_RDWR, _absent) as handle:
-            if all(cleaned(receipt) is receipt for receipt in _all(handle, path)):
+        with private_files.locked_file(path, os.O_RDWR, _MISSING_HINT) as handle:
+            if all(strip_reason(receipt) is receipt for receipt in _iter_locked(handle, path)):
                 return False
             with files.replace_file(path.resolve()) as file:
-                file.writelines(_encoded(cleaned(receipt)) for receipt in _all(handle, path))
+                file.writelines(_encode_line(strip_reason(receipt)) for receipt in _iter_locked(handle, path))
             return True
     except OSError as error:
-        raise Unavailable(f"{path} cannot be replaced ({error.strerror})", "make its folder writable") from None
+        raise Unavailable(f"cannot replace {path}: {error.strerror}", "make its folder writable") from None
 
 
-def remove_left(left: Path, owners: Iterable[Path]) -> None:
-    """Remove what a process that was killed had begun to write in the place of the first of `owners` that is there.
+def remove_left(leftover: Path, owners: Iterable[Path]) -> None:
+    """Delete a temporary file that a killed process was writing to replace one of `owners`.
 
-    It has the file to itself meanwhile: whoever is at work there still is waited for.
+    The first existing owner is locked meanwhile, which waits for any process that is still writing.
     """
-    with ExitStack() as alone:
+    with ExitStack() as stack:
         for owner in owners:
             try:
-                alone.enter_context(private_files.locked_file(owner, os.O_RDWR, _absent))
+                stack.enter_context(private_files.locked_file(owner, os.O_RDWR, _MISSING_HINT))
                 break
             except NotFound:
                 continue
         try:
-            left.unlink(missing_ok=True)
+            leftover.unlink(missing_ok=True)
         except OSError as error:
-            raise Unavailable(f"{left} cannot be removed ({error.strerror})", "remove it") from None
+            raise Unavailable(f"cannot remove {leftover}: {error.strerror}", "remove it manually") from None
 
 
-def _mentions(path: Path, fact: str) -> bool:
-    """Whether the text of a fact's id is in the file: far quicker than reading the receipts."""
+def _contains_fact_id(path: Path, fact: str) -> bool:
+    """Check whether a fact's id occurs in the file. This is much faster than decoding the receipts."""
     wanted = fact.encode()
-    with os.fdopen(private_files.open_private(path, os.O_RDONLY, _absent), "rb") as file:
+    with os.fdopen(private_files.open_private(path, os.O_RDONLY, _MISSING_HINT), "rb") as file:
         try:
             return any(wanted in line for line in iter(lambda: file.readline(limits.RECEIPT_LINE_BYTES_MAX + 1), b""))
         except OSError as error:
-            raise Unavailable(f"{path} cannot be read ({error.strerror})", "check the disk") from None
+            raise Unavailable(f"cannot read {path}: {error.strerror}", "check the disk") from None
 
 
-def _known(path: Path, found: Iterable[AgentReceipt]) -> dict[str, AgentReceipt]:
-    known: dict[str, AgentReceipt] = {}
-    for receipt in found:
-        before = known.pop(receipt.key, None)
-        known[receipt.key] = receipt if before is None else receipt.after(before)
-        if len(known) > limits.RECEIPTS_MAX:
+def _merge_by_ballot(path: Path, receipts: Iterable[AgentReceipt]) -> dict[str, AgentReceipt]:
+    merged: dict[str, AgentReceipt] = {}
+    for receipt in receipts:
+        before = merged.pop(receipt.key, None)
+        merged[receipt.key] = receipt if before is None else receipt.after(before)
+        if len(merged) > limits.RECEIPTS_MAX:
             raise TooLarge(
-                f"{path} holds more than {limits.RECEIPTS_MAX} receipts (RECEIPTS_MAX)", "move the file away, keep it"
+                f"{path} has more than {limits.RECEIPTS_MAX} receipts (RECEIPTS_MAX)",
+                "move the file elsewhere, and keep it",
             )
-    return known
+    return merged
 
 
-def _line(receipt: AgentReceipt) -> bytes:
+def _encode_checked(receipt: AgentReceipt) -> bytes:
     try:
-        line = _encoded(receipt)
+        line = _encode_line(receipt)
         readable = _decoder.decode(line) == receipt
     except (msgspec.ValidationError, UnicodeEncodeError, TypeError, RecursionError) as error:
-        raise Invalid(f"a receipt that cannot be kept: {error}", "give what the log answered") from None
+        raise Invalid(f"invalid receipt: {error}", "pass the values that the log returned") from None
     if not readable:
-        raise Invalid("a receipt that would not be read back as it is", "give what the log answered")
+        raise Invalid("the receipt would change when it is read back", "pass the values that the log returned")
     if len(line) > limits.RECEIPT_LINE_BYTES_MAX:
-        fits = f"at most {limits.RECEIPT_LINE_BYTES_MAX} are kept (RECEIPT_LINE_BYTES_MAX)"
-        raise TooLarge(f"a receipt of {len(line)} bytes", fits)
+        hint = f"the limit is {limits.RECEIPT_LINE_BYTES_MAX} (RECEIPT_LINE_BYTES_MAX)"
+        raise TooLarge(f"the receipt is too large: {len(line)} bytes", hint)
     return line
 
 
-def _encoded(receipt: AgentReceipt) -> bytes:
+def _encode_line(receipt: AgentReceipt) -> bytes:
     return msgspec.json.encode(receipt) + b"\n"
 
 
-def _all(handle: int, path: Path) -> Iterator[AgentReceipt]:
-    """Every receipt of a file that nobody else adds to."""
+def _iter_locked(handle: int, path: Path) -> Iterator[AgentReceipt]:
+    """Yield every receipt of a file that the caller has locked."""
     size = os.fstat(handle).st_size
-    end = _end_of_lines(handle, path, size)
+    end = _find_end_of_lines(handle, path, size)
     tail = _read_at(handle, size - end, end)
     with os.fdopen(handle, "rb", closefd=False) as file:
-        yield from (receipt for _, receipt in _placed(file, path, end, tail))
+        yield from (receipt for _, receipt in _iter_with_offsets(file, path, end, tail))
 
 
 def _append(handle: int, path: Path, line: bytes) -> None:
     size = os.fstat(handle).st_size
     if size + len(line) > RECEIPTS_BYTES_MAX:
-        raise TooLarge(f"{path} would pass {RECEIPTS_BYTES_MAX} bytes (RECEIPTS_BYTES_MAX)", "move it away, keep it")
-    end = _end_of_lines(handle, path, size)
+        raise TooLarge(
+            f"{path} would exceed {RECEIPTS_BYTES_MAX} bytes (RECEIPTS_BYTES_MAX)",
+            "move the file elsewhere, and keep it",
+        )
+    end = _find_end_of_lines(handle, path, size)
     if size == 0:
-        # Before the first line, so that a file with lines has a name that lasts.
+        # Make the directory entry durable before the first line is written.
         files.sync_folder(path.parent)
-    elif end < size and _whole(_read_at(handle, size - end, end)):
-        # An editor took away the last newline: the line is not torn, since no beginning of an object is an object.
+    elif end < size and _is_complete_receipt(_read_at(handle, size - end, end)):
+        # An editor removed the last newline. The line is complete, since a truncated JSON object never parses.
         line, end = b"\n" + line, size
     elif end < size:
         os.ftruncate(handle, end)
     try:
         written = os.write(handle, line)
         if written != len(line):
-            raise OSError(None, f"{written} of {len(line)} bytes fitted")
+            raise OSError(None, f"only {written} of {len(line)} bytes were written")
         os.fsync(handle)
     except OSError:
-        with _best_effort():
+        with _ignore_os_error():
             os.ftruncate(handle, end)
         raise
 
 
 @contextmanager
-def _best_effort() -> Iterator[None]:
-    """A disk that cannot be written may not be cut either; what is left is a torn line, which the next append cuts."""
+def _ignore_os_error() -> Iterator[None]:
+    """Ignore a failure to truncate after a failed write. The next append removes the partial line."""
     try:
         yield
     except OSError:
         pass
 
 
-def _end_of_lines(handle: int, path: Path, size: int) -> int:
-    """Where the last whole line ends. Raises Corrupt where what follows is no receipt that a crash cut short."""
+def _find_end_of_lines(handle: int, path: Path, size: int) -> int:
+    """Return the end of the last complete line. Raises Corrupt unless the rest could be a truncated receipt."""
     start = end = size
     while start > 0 and size - start <= limits.RECEIPT_LINE_BYTES_MAX:
         start = max(0, start - _BLOCK_BYTES)
@@ -289,24 +301,26 @@ def _end_of_lines(handle: int, path: Path, size: int) -> int:
             break
         end = start
     tail = _read_at(handle, min(size - end, limits.RECEIPT_LINE_BYTES_MAX + 1), end)
-    # A file system may grow a file before its content: the rest is NUL bytes then.
-    begun = tail.partition(b"\0")[0]
-    if size - end > limits.RECEIPT_LINE_BYTES_MAX or not (begun.startswith(_BEGINNING) or _BEGINNING.startswith(begun)):
-        raise Corrupt(f"{path} ends in {size - end} bytes that are no receipt", _hint)
+    # After a crash, a file system may have extended the file without its content, leaving NUL bytes.
+    prefix = tail.partition(b"\0")[0]
+    if size - end > limits.RECEIPT_LINE_BYTES_MAX or not (
+        prefix.startswith(_BEGINNING) or _BEGINNING.startswith(prefix)
+    ):
+        raise Corrupt(f"{path} ends in {size - end} bytes that are not a receipt", _hint)
     return end
 
 
-def _end_of_all(handle: int, path: Path, size: int, odd: list[Corrupt]) -> int:
-    """As `_end_of_lines`, but where it raises: all is lines then, of which the last one is none."""
+def _find_end_leniently(handle: int, path: Path, size: int, odd: list[Corrupt]) -> int:
+    """Like `_find_end_of_lines`, but record the error in `odd` and treat a corrupt tail as an invalid line."""
     try:
-        return _end_of_lines(handle, path, size)
+        return _find_end_of_lines(handle, path, size)
     except Corrupt as error:
         odd.append(error)
         return size
 
 
 def _read_at(handle: int, count: int, offset: int) -> bytes:
-    """Up to `count` bytes. Windows has no pread; the position is of no use to appends anyway."""
+    """Read up to `count` bytes. Windows has no pread, and appends ignore the file position anyway."""
     os.lseek(handle, offset, os.SEEK_SET)
     parts: list[bytes] = []
     while count > 0 and (part := os.read(handle, count)):
@@ -315,7 +329,7 @@ def _read_at(handle: int, count: int, offset: int) -> bytes:
     return b"".join(parts)
 
 
-def _whole(tail: bytes) -> bool:
+def _is_complete_receipt(tail: bytes) -> bool:
     try:
         _decoder.decode(tail)
     except _DAMAGED:
@@ -323,7 +337,7 @@ def _whole(tail: bytes) -> bool:
     return True
 
 
-def _placed(
+def _iter_with_offsets(
     file: io.BufferedReader,
     path: Path,
     end: int,
@@ -332,30 +346,30 @@ def _placed(
     mentioning: bytes = b"",
     odd: list[Corrupt] | None = None,
 ) -> Iterator[tuple[int, AgentReceipt]]:
-    os.lseek(file.fileno(), 0, os.SEEK_SET)  # where the reader takes itself to be: it has read nothing yet
+    os.lseek(file.fileno(), 0, os.SEEK_SET)  # the buffered reader has read nothing, so it assumes offset 0
     file.seek(start)
-    since = f" after byte {start}" if start else ""
-    number, place = 0, start
-    while place < end:
+    location_suffix = f" after byte {start}" if start else ""
+    number, offset = 0, start
+    while offset < end:
         line = file.readline(limits.RECEIPT_LINE_BYTES_MAX + 1)
-        number, begun, place = number + 1, place, place + len(line)
+        number, line_start, offset = number + 1, offset, offset + len(line)
         try:
-            found = _found(line, f"{path}, line {number}{since}", mentioning)
+            receipt = _decode_if_mentioned(line, f"{path}, line {number}{location_suffix}", mentioning)
         except Corrupt as error:
-            # At the end of a file that was cut meanwhile there is nothing to pass over.
+            # An empty read means that the file was truncated meanwhile, so there is no line to skip.
             if odd is None or not line or len(odd) >= RECEIPTS_ODD_MAX:
                 raise
             odd.append(error)
-            place += _rest_of(file, line)
+            offset += _skip_rest_of_line(file, line)
             continue
-        if found is not None:
-            yield begun, found
-    if tail and mentioning in tail and _whole(tail):
-        yield place, _decoded(tail, f"{path}, line {number + 1}{since}")
+        if receipt is not None:
+            yield line_start, receipt
+    if tail and mentioning in tail and _is_complete_receipt(tail):
+        yield offset, _decode_line(tail, f"{path}, line {number + 1}{location_suffix}")
 
 
-def _rest_of(file: io.BufferedReader, line: bytes) -> int:
-    """Go to the end of a line of which this was read. Returns how far that was."""
+def _skip_rest_of_line(file: io.BufferedReader, line: bytes) -> int:
+    """Skip to the end of a partly read line, and return the number of bytes skipped."""
     passed = 0
     while line and not line.endswith(b"\n"):
         line = file.readline(limits.RECEIPT_LINE_BYTES_MAX + 1)
@@ -363,13 +377,13 @@ def _rest_of(file: io.BufferedReader, line: bytes) -> int:
     return passed
 
 
-def _found(line: bytes, where: str, mentioning: bytes) -> AgentReceipt | None:
+def _decode_if_mentioned(line: bytes, where: str, mentioning: bytes) -> AgentReceipt | None:
     if not line.endswith(b"\n"):
-        raise Corrupt(f"{where}: no line of at most {limits.RECEIPT_LINE_BYTES_MAX} bytes", _hint)
-    return _decoded(line, where) if mentioning in line else None
+        raise Corrupt(f"{where}: the line is incomplete or longer than {limits.RECEIPT_LINE_BYTES_MAX} bytes", _hint)
+    return _decode_line(line, where) if mentioning in line else None
 
 
-def _decoded(line: bytes, where: str) -> AgentReceipt:
+def _decode_line(line: bytes, where: str) -> AgentReceipt:
     try:
         return _decoder.decode(line)
     except _DAMAGED as error:

@@ -1,1 +1,1 @@
-"""Verifying the votes log: entries, checkpoints, signatures, and the rules replayed."""
+"""Verification of the votes log: entries, checkpoints, signatures, and a replay of the rules."""

@@ -1,4 +1,4 @@
-"""Checking the checkpoints of the votes log, one after the other, as a pass comes to the sizes that they are of."""
+"""Checks of the votes log's checkpoints, made as the integrity pass reaches the size of each one."""
 
 from collections.abc import Callable
 from typing import Any
@@ -12,10 +12,10 @@ _Row = tuple[Any, ...]
 
 
 class CheckpointChecker:
-    """The checkpoints of more than `start` leaves, and roots that are expected for other reasons.
+    """A checker of the checkpoints beyond `start` leaves, and of other expected roots.
 
-    `next` names the size to stop at, `check_size` compares what is expected there. `vkey_at` gives the key in force at
-    a size that was reached.
+    The pass stops at the size that `get_next_size` returns and calls `check_size`. `vkey_at` returns the signing key at
+    a size that the pass has reached.
     """
 
     def __init__(
@@ -32,52 +32,56 @@ class CheckpointChecker:
         self.seen: int = covered[0] if covered else 0
         self._last_size: int = covered[1] if covered else 0
         self._last_at: str | None = covered[2] if covered else None
-        # From the beginning all are read, also what somebody numbered from below it.
+        # A full pass reads every row, including any that an attacker numbered below 1.
         where = f"WHERE id > {self.seen:d}" if start else ""
         self._rows: Any = tx.execute(
             f"SELECT id, tree_size, tree_root, note, created_at FROM vote_checkpoints {where} ORDER BY id"
         )
-        self._row = self._following()
+        self._row = self._read_next_row()
 
-    def expect(self, size: int, told: str, root: bytes) -> None:
-        """Expect a root at a size, which somebody `told`."""
-        self._expected[size] = (told, root)
+    def expect(self, size: int, source: str, root: bytes) -> None:
+        """Expect a root at a size. `source` names where the root came from, for the finding."""
+        self._expected[size] = (source, root)
 
     def next(self) -> int | None:
-        """The next size at which something is expected."""
+        """Return the next size at which a root is expected."""
         sizes = list(self._expected) if self._row is None else [*self._expected, self._row[1]]
         return min(sizes, default=None)
 
     def check_size(self, size: int, root: bytes, ts: str) -> None:
-        """Compare what is expected of the tree of `size` leaves, the last of which is of `ts`."""
+        """Compare the expected roots with the tree of `size` leaves, whose last leaf has the time `ts`."""
         self._size = size
-        told, expected = self._expected.pop(size, ("", root))
+        source, expected = self._expected.pop(size, ("", root))
         if root != expected:
-            self._rewritten(told, size)
+            self._report_rewrite(source, size)
         while self._row is not None and self._row[1] == size:
             number, _, _, _, created_at = self._row
-            said = self._verified(self._row)
-            if said is not None and said != root:
-                self._rewritten(f"in checkpoint {number}", size)
-            elif said is not None and created_at != ts:
-                self._add("CHECKPOINT_SEQ", f"checkpoint {number} is of {ts}, its row says {created_at}", size)
-            self._row = self._following()
+            signed_root = self._verify_row(self._row)
+            if signed_root is not None and signed_root != root:
+                self._report_rewrite(f"checkpoint {number}", size)
+            elif signed_root is not None and created_at != ts:
+                self._add(
+                    "CHECKPOINT_SEQ",
+                    f"checkpoint {number} ends at the time {ts}, but its row records {created_at}",
+                    size,
+                )
+            self._row = self._read_next_row()
 
     def end(self, size: int) -> None:
-        """Say what is left over at the end of a log of `size` leaves, and compare with the node's own state."""
+        """Report the checkpoints beyond the end of a log of `size` leaves, and compare with the node's state row."""
         while self._row is not None:
             number, covers = self._row[:2]
-            self._verified(self._row)
-            self._add("TRUNCATED", f"checkpoint {number} covers {covers} entries, there are {size}")
-            self._row = self._following()
+            self._verify_row(self._row)
+            self._add("TRUNCATED", f"checkpoint {number} covers {covers} entries, but the log has only {size}")
+            self._row = self._read_next_row()
         row: Any = self._tx.execute("SELECT checkpoints, sealed_size, sealed_at FROM vote_seal").fetchone()
         # There is no row before the first checkpoint.
         if (row or (0, 0, None)) != (self.seen, self._last_size, self._last_at):
-            told = f"there are {self.seen} checkpoints up to {self._last_size} entries, the state row says {row}"
-            self._add("CHECKPOINT_SEQ", told)
+            message = f"found {self.seen} checkpoints up to size {self._last_size}, but the state row records {row}"
+            self._add("CHECKPOINT_SEQ", message)
 
-    def _following(self) -> _Row | None:
-        """The next row of a size that is still to come; those that are out of order are told on the way."""
+    def _read_next_row(self) -> _Row | None:
+        """Return the next checkpoint that the pass has not reached yet, reporting any that are out of order."""
         for row in self._rows:
             number, size, _, _, created_at = row
             self.seen += 1
@@ -86,28 +90,28 @@ class CheckpointChecker:
             self._last_size, self._last_at = size, created_at
             if size > self._size:
                 return tuple(row)
-            self._verified(row)
+            self._verify_row(row)
         return None
 
-    def _verified(self, row: _Row) -> bytes | None:
-        """The root that a checkpoint was signed for; None, and a finding, where it is not good."""
+    def _verify_row(self, row: _Row) -> bytes | None:
+        """Return a checkpoint's signed root. If the checkpoint is invalid, add a finding and return None."""
         number, size, root, note, _ = row
         vkey = self._vkey_at(size)
         if vkey is None:
-            self._add("CHECKPOINT_SIG", f"checkpoint {number} is of no size that a key was in force at", size)
+            self._add("CHECKPOINT_SIG", f"the log has no signing key at the size of checkpoint {number}", size)
             return None
         try:
-            said = checkpoint.verify(note, [vkey])
+            signed = checkpoint.verify(note, [vkey])
         except CortexError as error:
             self._add("CHECKPOINT_SIG", f"checkpoint {number}: {error.message}", size)
             return None
-        if (said.origin, said.size, said.root) != (self._origin, size, root):
-            self._add("CHECKPOINT_SIG", f"checkpoint {number} says other than its row", size)
+        if (signed.origin, signed.size, signed.root) != (self._origin, size, root):
+            self._add("CHECKPOINT_SIG", f"checkpoint {number} does not match its database row", size)
             return None
-        return said.root
+        return signed.root
 
-    def _rewritten(self, told: str, size: int) -> None:
-        self._add("HISTORY_REWRITTEN", f"another root was {told}", size)
+    def _report_rewrite(self, source: str, size: int) -> None:
+        self._add("HISTORY_REWRITTEN", f"the entries do not match the root of {source}", size)
 
     def _add(self, code: str, what: str, entry: int | None = None) -> None:
         self._findings.add(code, what, origin=self._origin, entry=entry)

@@ -1,7 +1,7 @@
-"""The integrity pass over the votes log: every leaf, link, node, batch root, checkpoint and state row, streamed.
+"""The integrity pass over the votes log, which streams its leaves, links, nodes, batches, checkpoints and state.
 
-Bytes are encoded anew from the columns. A chunk of rows is compared as a whole; only where that fails is it gone
-through row by row, with links compared to stored hashes, so that one edited row is one finding.
+Each leaf is re-encoded from its columns. A chunk of rows is checked as a whole, and row by row only if that fails.
+Links are compared with the stored hashes, so that one edited row produces one finding.
 """
 
 import hashlib
@@ -31,10 +31,10 @@ from cortex.votes.log import Log
 from cortex.votes.verification import checkpoints
 from cortex.votes.vote_weights import UNIT
 
-# The columns of a leaf as `logs.encode_row` takes them, and the mirror of the weight.
+# The columns that `logs.encode_row` takes, followed by the display copy of the weight.
 COLUMNS = f"{logs.LEAF_COLUMNS}, vote_weight"
 
-# Rows that fit the processor's cache: chunks of 16,384 take a quarter longer.
+# A chunk of this size fits the CPU cache. Chunks of 16,384 rows take 25% longer.
 _CHUNK = 2 * BLOCK_LEAVES
 _TIMES = re.compile(r"(?:[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.[0-9]{6}Z\n)*")
 
@@ -45,7 +45,7 @@ Row = tuple[Any, ...]
 
 @dataclass(frozen=True, slots=True)
 class VotesChecked:
-    """What the pass went over."""
+    """A summary of what the pass checked."""
 
     size: int
     root: bytes
@@ -63,7 +63,7 @@ class _Walk(LogWalk):
         self.votes = resume.votes if resume else 0
         self.admin = resume.admin if resume else ""
         self.policy = resume.policy if resume else ""
-        # The keys that sign checkpoints, each with the log size from which it does.
+        # The checkpoint signing keys, each with the log size from which it is valid.
         self.vkeys = [(resume.size, resume.vkey)] if resume else []
         rows: list[Any] = tx.execute(
             "SELECT id, hash, timestamp FROM vote_ledger WHERE kind = 'vote' AND id <= ? ORDER BY id DESC LIMIT ?",
@@ -82,42 +82,44 @@ def check(
     incremental: bool,
     progress: Progress,
 ) -> tuple[VotesChecked, VerifiedVotesLog]:
-    """Check the log. With `incremental`, leaves that `remembered` covers are taken as they were then.
+    """Check the log. With `incremental`, skip the leaves that `remembered` covers.
 
-    Returns what was checked, and what is to be remembered if nothing was found.
+    Return a summary of the checks, and the state to save if there were no findings.
     """
-    held = integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger")
-    resume = remembered if incremental and remembered is not None and remembered.size <= held else None
+    last_id = integer(tx, "SELECT coalesce(max(id), 0) FROM vote_ledger")
+    resume = remembered if incremental and remembered is not None and remembered.size <= last_id else None
     walk = _Walk(tx, log, findings, resume)
     start = walk.size
     _check_first(tx, log, walk)
-    sealed = checkpoints.CheckpointChecker(tx, log.origin, start, findings, lambda size: _vkey_at(walk, size))
-    if remembered is not None and start < remembered.size <= held:
-        sealed.expect(remembered.size, f"remembered since {remembered.verified_at}", bytes.fromhex(remembered.root))
+    checker = checkpoints.CheckpointChecker(tx, log.origin, start, findings, lambda size: _find_vkey_at(walk, size))
+    if remembered is not None and start < remembered.size <= last_id:
+        checker.expect(remembered.size, f"the verification at {remembered.verified_at}", bytes.fromhex(remembered.root))
     done = 0
-    for rows in _chunks(tx, None if resume is None else start):
-        _check_chunk(tx, walk, rows, sealed)
+    for rows in _iter_chunks(tx, None if resume is None else start):
+        _check_chunk(tx, walk, rows, checker)
         done += len(rows)
         progress(done, log.size - start, "entries")
-    sealed.end(walk.size)
-    for number in batch_signatures.find_forged(tx, log.origin, start, lambda size: _vkey_at(walk, size)):
-        walk.report("BATCH_ROOT", f"batch {number} is not what the log's key signed")
+    checker.end(walk.size)
+    for number in batch_signatures.find_forged(tx, log.origin, start, lambda size: _find_vkey_at(walk, size)):
+        walk.report("BATCH_ROOT", f"batch {number} has an invalid signature")
     if remembered is not None and remembered.size > walk.size:
-        told = f"{walk.size} entries are left of the {remembered.size} that were verified at {remembered.verified_at}"
-        walk.report("ROLLBACK", told)
+        message = (
+            f"the log has only {walk.size} entries, but {remembered.size} were verified at {remembered.verified_at}"
+        )
+        walk.report("ROLLBACK", message)
     _check_state(tx, log, walk)
     checked = VotesChecked(
         size=walk.size,
         root=walk.root,
         votes=walk.votes,
         merkle_roots=walk.votes // limits.VOTE_BATCH_LEAVES,
-        checkpoints=sealed.seen,
+        checkpoints=checker.seen,
         checked_from=start,
     )
-    return checked, _remember(walk)
+    return checked, _build_verified_state(walk)
 
 
-def _remember(walk: _Walk) -> VerifiedVotesLog:
+def _build_verified_state(walk: _Walk) -> VerifiedVotesLog:
     return VerifiedVotesLog(
         **structs.asdict(walk.save_position()),
         votes=walk.votes,
@@ -127,17 +129,17 @@ def _remember(walk: _Walk) -> VerifiedVotesLog:
     )
 
 
-def _chunks(tx: Tx, after: int | None) -> Iterator[list[Row]]:
-    """All rows, or those that follow on leaf number `after`, in the order of the table itself."""
+def _iter_chunks(tx: Tx, after: int | None) -> Iterator[list[Row]]:
+    """Yield chunks of all rows, or of those after row `after`, reading the table rather than an index."""
     where = "" if after is None else f"WHERE id > {after:d}"
     rows: Any = tx.execute(f"SELECT {COLUMNS} FROM vote_ledger NOT INDEXED {where} ORDER BY id")
     while chunk := list(islice(rows, _CHUNK)):
         yield chunk
 
 
-def _check_chunk(tx: Tx, walk: _Walk, rows: list[Row], sealed: checkpoints.CheckpointChecker) -> None:
+def _check_chunk(tx: Tx, walk: _Walk, rows: list[Row], checker: checkpoints.CheckpointChecker) -> None:
     hashes = _hashed(rows, walk.origin)
-    if hashes is None or not _plain(walk, rows, hashes):
+    if hashes is None or not _is_chunk_valid(walk, rows, hashes):
         hashes = [_check_row(walk, row) for row in rows]
     else:
         walk.head, walk.ts, walk.next = hashes[-1], rows[-1][13], rows[-1][0]
@@ -145,17 +147,17 @@ def _check_chunk(tx: Tx, walk: _Walk, rows: list[Row], sealed: checkpoints.Check
         if row[12] is not None or row[1] != "vote":
             _check_event(walk, row)
     _check_batches(tx, walk, rows, hashes)
-    _grow(walk, rows, hashes, sealed)
+    _add_to_tree(walk, rows, hashes, checker)
 
 
 def _hashed(rows: list[Row], origin: str) -> list[bytes] | None:
-    """The hash of each row's bytes; None where one cannot be encoded or a weight is not mirrored.
+    """Hash each row. Return None if a row cannot be encoded, or if its two weight columns disagree.
 
-    This is where the time of the pass goes: the bytes are those of `logs.encode_row`, put together in one text.
+    This is the hot loop of the pass, so it inlines `logs.encode_row` for votes.
     """
-    own, sha256 = _text(origin), _sha256
-    found: list[bytes] = []
-    add = found.append
+    origin_json, sha256 = _text(origin), _sha256
+    hashes: list[bytes] = []
+    add = hashes.append
     try:
         for row in rows:
             (number, kind, fact, agent, vote, weight, event_id, key, author, digest, reason, at, event, ts, signature,
@@ -163,22 +165,22 @@ def _hashed(rows: list[Row], origin: str) -> list[bytes] | None:
             if kind != "vote" or event is not None:
                 add(merkle.leaf_hash(logs.encode_row(row, origin)))
                 continue
-            told = "null" if reason is None else f'"{reason.hex()}"'
+            reason_json = "null" if reason is None else f'"{reason.hex()}"'
             add(sha256(
                 f'\0{{"event":{{"agent":{_text(agent)},"at":{_text(at)},"author":{_text(author)},"fact":{_text(fact)}'
-                f',"fact_digest":"{digest.hex()}","id":{_text(event_id)},"key":"{key.hex()}","log":{own}'
-                f',"reason_digest":{told},"v":1,"vote":{vote}}},"idx":{number - 1},"kind":"vote","prev":"{prev.hex()}"'
+                f',"fact_digest":"{digest.hex()}","id":{_text(event_id)},"key":"{key.hex()}","log":{origin_json}'
+                f',"reason_digest":{reason_json},"v":1,"vote":{vote}}},"idx":{number - 1},"kind":"vote","prev":"{prev.hex()}"'
                 f',"sigs":["{signature.hex()}"],"ts":{_text(ts)},"v":{v},"weight_e6":{weight}}}'.encode()
             ).digest())  # fmt: skip
             if mirror != weight / UNIT:
                 return None
     except (TypeError, AttributeError, Corrupt):
         return None
-    return found
+    return hashes
 
 
-def _plain(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
-    """Whether a chunk follows on what was before, is what it says, and goes on without gaps."""
+def _is_chunk_valid(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
+    """Check whether a chunk matches its hashes, links to the previous entry, and has valid times and no gaps."""
     columns = list(zip(*rows, strict=True))
     times, stored = columns[13], columns[17]
     return (
@@ -193,53 +195,53 @@ def _plain(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
 
 
 def _check_row(walk: _Walk, row: Row) -> bytes:
-    """Check one row by itself and against the one before. Returns the hash of its bytes."""
+    """Check one row and its link to the previous one. Return the hash of its bytes."""
     number, ts, prev, stored = row[0], row[13], row[16], row[17]
     idx = number - 1
     if idx != walk.next:
-        walk.report("GAP", f"entry {idx} stands where {walk.next} should", walk.next)
+        walk.report("GAP", f"expected entry {walk.next}, found entry {idx}", walk.next)
     hashed = bytes(merkle.HASH_BYTES)
     try:
         hashed = merkle.leaf_hash(logs.encode_row(row, walk.origin))
     except Corrupt as error:
         walk.report("LEAF_FORM", error.message, idx)
     if hashed != stored:
-        walk.report("LEAF_HASH", "its columns do not give its hash", idx)
-    for code, what in _misfits(row):
+        walk.report("LEAF_HASH", "the entry's contents do not match its hash", idx)
+    for code, what in _find_row_faults(row):
         walk.report(code, what, idx)
     walk.follow_link(idx, prev, stored, ts)
     return hashed
 
 
-def _misfits(row: Row) -> Iterator[tuple[str, str]]:
-    """What is wrong with a row that its hash may have been made of."""
+def _find_row_faults(row: Row) -> Iterator[tuple[str, str]]:
+    """Yield the faults that a row can have even if its hash matches."""
     kind, weight, ts, version, mirror = row[1], row[5], row[13], row[15], row[18]
     if version != events.VERSION or _TIMES.fullmatch(f"{ts}\n") is None:
-        yield "LEAF_FORM", f"version {version} of {ts!r}"
+        yield "LEAF_FORM", f"invalid version or time: version {version}, time {ts!r}"
     if kind == "vote" and (weight is None or mirror != weight / UNIT):
-        yield "WEIGHT_MIRROR", f"vote_weight is {mirror}, weight_e6 {weight}"
+        yield "WEIGHT_MIRROR", f"vote_weight is {mirror}, but weight_e6 is {weight}"
 
 
 def _check_event(walk: _Walk, row: Row) -> None:
-    """Check a leaf that holds an event as JSON, and let it take effect on the keys and the policy."""
-    number, kind, event_id, given, mirror = row[0], row[1], row[6], row[12], row[18]
-    if given is None:
-        return  # it cannot be encoded either, which was said
+    """Check a leaf whose event is stored as JSON, and apply it to the walk's keys and policy."""
+    number, kind, event_id, event_json, mirror = row[0], row[1], row[6], row[12], row[18]
+    if event_json is None:
+        return  # already reported as a row that cannot be encoded
     if mirror is not None:
         walk.report("WEIGHT_MIRROR", f"a {kind} event has a weight", number - 1)
     try:
-        event = events.decode(kind, given.encode())
+        event = events.decode(kind, event_json.encode())
         if kind == "vote" or (kind == "genesis") != (number == 1):
-            raise Invalid(f"an event of kind {kind} at a place or in a column where there is none")
+            raise Invalid(f"an event of kind {kind} is not allowed at this index or in this column")
         if (event.id, event.log) != (event_id, walk.origin):
-            raise Invalid(f"the event {event.id} of {event.log} in the row of {event_id}")
+            raise Invalid(f"the row of {event_id} contains the event {event.id} of the log {event.log}")
     except Invalid as error:
         walk.report("LEAF_FORM", error.message, number - 1)
         return
-    _take(walk, event, number)
+    _track_event(walk, event, number)
 
 
-def _take(walk: _Walk, event: Event, size: int) -> None:
+def _track_event(walk: _Walk, event: Event, size: int) -> None:
     match event:
         case Genesis():
             walk.admin, walk.policy = event.key, policy.encode(event.policy)
@@ -252,8 +254,8 @@ def _take(walk: _Walk, event: Event, size: int) -> None:
             walk.policy = policy.encode(event.policy)
 
 
-def _vkey_at(walk: _Walk, size: int) -> str | None:
-    """The key that signs checkpoints of `size` leaves."""
+def _find_vkey_at(walk: _Walk, size: int) -> str | None:
+    """Return the key that signs checkpoints of `size` leaves."""
     return next((vkey for since, vkey in reversed(walk.vkeys) if since <= size), None)
 
 
@@ -264,58 +266,58 @@ def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes]) ->
     batch += [(row[0], hashed, row[13]) for row, hashed in zip(rows, hashes, strict=True) if row[1] == "vote"]
     number = (walk.votes - before) // limits.VOTE_BATCH_LEAVES
     walk.votes += len(batch) - before
-    whole = len(batch) // limits.VOTE_BATCH_LEAVES * limits.VOTE_BATCH_LEAVES
-    for start in range(0, whole, limits.VOTE_BATCH_LEAVES):
+    complete = len(batch) // limits.VOTE_BATCH_LEAVES * limits.VOTE_BATCH_LEAVES
+    for start in range(0, complete, limits.VOTE_BATCH_LEAVES):
         number += 1
-        of = batch[start : start + limits.VOTE_BATCH_LEAVES]
-        root = merkle.root(hashed for _, hashed, _ in of)
+        batch_votes = batch[start : start + limits.VOTE_BATCH_LEAVES]
+        root = merkle.root(hashed for _, hashed, _ in batch_votes)
         stored = tx.execute(
             "SELECT root_hash, vote_start_id, vote_end_id, vote_count, created_at FROM vote_merkle_roots WHERE id = ?",
             (number,),
         ).fetchone()
-        if stored != (root, of[0][0], of[-1][0], len(of), of[-1][2]):
-            told = f"batch {number} is {'missing' if stored is None else 'not that of its votes'}"
-            walk.report("BATCH_ROOT", told, of[-1][0] - 1)
-    walk.batch = batch[whole:]
+        if stored != (root, batch_votes[0][0], batch_votes[-1][0], len(batch_votes), batch_votes[-1][2]):
+            message = f"batch {number} {'is missing' if stored is None else 'does not match its votes'}"
+            walk.report("BATCH_ROOT", message, batch_votes[-1][0] - 1)
+    walk.batch = batch[complete:]
 
 
-def _grow(walk: _Walk, rows: list[Row], hashes: list[bytes], sealed: checkpoints.CheckpointChecker) -> None:
-    """Add the leaves of a chunk to the tree, stopping at each size of which something is expected."""
+def _add_to_tree(walk: _Walk, rows: list[Row], hashes: list[bytes], checker: checkpoints.CheckpointChecker) -> None:
+    """Add a chunk's leaves to the tree, stopping to check each size at which a root is expected."""
     at = 0
     while at < len(hashes):
-        stop = sealed.next()
+        stop = checker.next()
         end = len(hashes) if stop is None else min(len(hashes), at + stop - walk.size)
         walk.add_leaves(hashes[at:end])
         at = end
         if walk.size == stop:
-            sealed.check_size(walk.size, walk.root, rows[at - 1][13])
+            checker.check_size(walk.size, walk.root, rows[at - 1][13])
 
 
 def _check_first(tx: Tx, log: Log, walk: _Walk) -> None:
-    """Leaf 0 is the genesis of this log, and names a key under its name."""
+    """Check that leaf 0 is this log's genesis, and that its signing key is named after the log."""
     row: Any = tx.execute("SELECT kind, event FROM vote_ledger WHERE id = 1").fetchone()
-    kind, given = row or (None, None)
+    kind, event_json = row or (None, None)
     try:
-        genesis = events.decode(str(kind), (given or "").encode())
+        genesis = events.decode(str(kind), (event_json or "").encode())
     except Invalid:
         genesis = None
     if not isinstance(genesis, Genesis) or genesis.log != log.origin or not is_key_of(genesis.vkey, log.origin):
-        walk.report("ORIGIN", "the first entry is no genesis of this log", 0)
+        walk.report("ORIGIN", "the first entry is not this log's genesis", 0)
 
 
 def _check_state(tx: Tx, log: Log, walk: _Walk) -> None:
-    """The state row, and that there are no more nodes and batches than the leaves make."""
+    """Check the state row, and that no extra nodes or batches are stored."""
     walked: dict[str, object] = {
         "vkey": walk.vkeys[-1][1] if walk.vkeys else "", "admin": bytes.fromhex(walk.admin), "policy": walk.policy,
         "size": walk.size, "head": walk.head, "range": merkle.range_encode(walk.range), "ts": walk.ts,
         "votes": walk.votes,
     }  # fmt: skip
-    other = [name for name, expected in walked.items() if getattr(log, name) != expected]
-    if other:
-        told = f"the state row has another {', '.join(other)} than the {walk.size} entries give"
-        walk.report("TREE_STATE", told, walk.size)
+    mismatches = [name for name, expected in walked.items() if getattr(log, name) != expected]
+    if mismatches:
+        message = f"the state row does not match the {walk.size} entries in: {', '.join(mismatches)}"
+        walk.report("TREE_STATE", message, walk.size)
     walk.check_node_count()
     batches = integer(tx, "SELECT count(*) FROM vote_merkle_roots")
     if batches != walk.votes // limits.VOTE_BATCH_LEAVES:
-        told = f"{batches} batches where there should be {walk.votes // limits.VOTE_BATCH_LEAVES}"
-        walk.report("BATCH_ROOT", told)
+        message = f"the log has {batches} batches, expected {walk.votes // limits.VOTE_BATCH_LEAVES}"
+        walk.report("BATCH_ROOT", message)

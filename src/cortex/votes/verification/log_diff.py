@@ -1,4 +1,4 @@
-"""What another file's copy of a votes log has beyond this one, votes left out: as far as keys of the log signed it."""
+"""The validly signed events, other than votes, that another database's copy of a votes log has beyond this one."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,16 +16,16 @@ from cortex.votes.verification.key_validity import KeyHistory
 
 @dataclass(slots=True)
 class LogDiff:
-    """How far a walk over the other log came: events that nobody may have signed so, and whether it was cut short."""
+    """The outcome of reading the other log: the number of invalidly signed events, and whether the limit was hit."""
 
     unsigned: int = 0
     cut: bool = False
 
 
-def common_leaves(tx: Tx, other: str) -> int:
-    """How many leaves the log in `tx` and the one in its attached database `other` begin with alike.
+def count_common_leaves(tx: Tx, other: str) -> int:
+    """Return the length of the common prefix of the log in `tx` and the log in the attached database `other`.
 
-    Each hash covers all leaves before it: the logs are alike up to the last leaf whose hashes are.
+    Each hash covers all earlier leaves, so a binary search for the last equal hash is enough.
     """
     sizes = [integer(tx, f"SELECT coalesce(max(id), 0) FROM {name}.vote_ledger") for name in ("main", other)]
     low, high = 0, min(sizes)
@@ -36,13 +36,13 @@ def common_leaves(tx: Tx, other: str) -> int:
     return low
 
 
-def events_beyond(tx: Tx, other: str, origin: str, found: LogDiff) -> Iterator[tuple[int, Event]]:
-    """The events beyond what both logs of one origin have, with their indexes there, at most RESTORE_EVENTS_MAX.
+def events_beyond(tx: Tx, other: str, origin: str, diff: LogDiff) -> Iterator[tuple[int, Event]]:
+    """Yield up to RESTORE_EVENTS_MAX events of `other` beyond the common prefix, with their indexes.
 
-    The other file may be the reason for which a backup is restored: an event counts only if its signatures hold, by
-    keys that may sign it at its place.
+    Damage to the other database may be the reason for the restore. An event therefore counts only if it has valid
+    signatures by keys that may sign it at that point.
     """
-    size = common_leaves(tx, other)
+    size = count_common_leaves(tx, other)
     keys = key_validity.keys_at(tx, None, origin, size)
     rows: Any = tx.execute(
         f"SELECT {logs.LEAF_COLUMNS} FROM {other}.vote_ledger NOT INDEXED WHERE id > ? AND kind <> 'vote' ORDER BY id",
@@ -50,18 +50,18 @@ def events_beyond(tx: Tx, other: str, origin: str, found: LogDiff) -> Iterator[t
     )
     for number, row in enumerate(rows):
         if number == limits.RESTORE_EVENTS_MAX:
-            found.cut = True
+            diff.cut = True
             return
-        event = _signed(row, origin, keys)
+        event = _verify_event(row, origin, keys)
         if event is None:
-            found.unsigned += 1
+            diff.unsigned += 1
             continue
         key_validity.apply_event(keys, event)
         yield row[0] - 1, event
 
 
-def _signed(row: tuple[Any, ...], origin: str, keys: KeyHistory) -> Event | None:
-    """The event of a row of LEAF_COLUMNS; None where it is none, or is not signed by keys that may."""
+def _verify_event(row: tuple[Any, ...], origin: str, keys: KeyHistory) -> Event | None:
+    """Return the event in a row of LEAF_COLUMNS, or None if it is malformed or not validly signed."""
     kind, signature = row[1], row[14]
     try:
         encoded = logs.event_bytes(row, origin)

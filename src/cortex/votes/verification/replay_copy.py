@@ -1,6 +1,6 @@
-"""A copy of the consensus tables outside of the file, into which the votes log is replayed, so that a run can resume.
+"""A separate database into which the votes log is replayed, so that the next verification can resume.
 
-It lies beside what is remembered of the file. A copy that is damaged, or of another log than the file's, is not used.
+It is stored next to the verified state. A copy that is damaged, or that belongs to another log, is not used.
 """
 
 import errno
@@ -20,50 +20,50 @@ from cortex.votes import log as logs
 
 
 def open_blank(name: str) -> Tx:
-    """A database without rows, with the tables of a file; what is written to it need not last."""
+    """Open a database with Cortex's tables and no rows. Writes to it are not durable."""
     connection = apsw.Connection(name)
-    # With no journal at all an event that the rules refuse could not be undone.
+    # Some journal is needed, so that an event that the rules reject can be rolled back.
     connection.execute("PRAGMA journal_mode = MEMORY; PRAGMA synchronous = OFF; PRAGMA temp_store = MEMORY").fetchall()
     migrate.create_tables(connection)
-    # Its lock tells others that somebody is at work in it.
+    # The lock tells other processes that the copy is in use.
     connection.execute("BEGIN IMMEDIATE")
     return connection
 
 
 class ReplayCopy:
-    """A copy that is open, inside a transaction that only `keep` ends well.
+    """An open replay copy, inside a transaction that only `keep` commits.
 
-    `resumed` says whether it had the beginning of the log already.
+    `resumed` is true if the copy already had a prefix of the log.
     """
 
-    def __init__(self, file: Path | None, held: Tx | None) -> None:
+    def __init__(self, file: Path | None, existing: Tx | None) -> None:
         self._file = file
         self._temporary: Path | None = None
-        self.resumed = held is not None
-        if held is not None:
-            self.tx: Tx = held
+        self.resumed = existing is not None
+        if existing is not None:
+            self.tx: Tx = existing
         else:
             self._begin(on_disk=True)
 
     def start_anew(self, *, on_disk: bool = True) -> None:
-        """Go on with an empty copy."""
+        """Continue with an empty copy."""
         self.close()
         self.resumed = False
         self._begin(on_disk=on_disk)
 
     def _begin(self, *, on_disk: bool) -> None:
-        self._temporary = _temporary(self._file) if on_disk and self._file is not None else None
+        self._temporary = _create_temporary(self._file) if on_disk and self._file is not None else None
         if self._temporary is not None:
             try:
                 self.tx = open_blank(str(self._temporary))
                 return
-            except apsw.Error:  # a full disk, say: memory has to do
+            except apsw.Error:  # the disk may be full, so fall back to memory
                 self._temporary.unlink(missing_ok=True)
                 self._temporary = None
         self.tx = open_blank(":memory:")
 
     def keep(self) -> str | None:
-        """Let the copy last, for the next run to resume. Returns why that could not be done, None where it was."""
+        """Save the copy for the next run to resume from. Return the reason on failure, or None."""
         try:
             self.tx.execute("COMMIT")
             self.tx.close()
@@ -71,11 +71,11 @@ class ReplayCopy:
                 _replace(self._temporary, self._file)
                 self._temporary = None
         except (apsw.Error, OSError) as error:
-            return f"the next verification of votes has to begin anew ({error})"
+            return f"the next verification of votes must start from the beginning ({error})"
         return None
 
     def close(self) -> None:
-        """Leave the copy; what was not kept is gone."""
+        """Close the copy, discarding it unless `keep` was called."""
         self.tx.close()
         if self._temporary is not None:
             self._temporary.unlink(missing_ok=True)
@@ -83,43 +83,42 @@ class ReplayCopy:
 
 
 def copy_path(home: Path, database: Path) -> Path:
-    """Where the copy for a database lies."""
     return verified_state.state_path(home, database).with_suffix(".votes")
 
 
 @contextmanager
 def open_copy(file: Path | None, tx: Tx, origin: str, size: int, root: bytes, *, resume: bool) -> Iterator[ReplayCopy]:
-    """A copy to replay the log of `origin` into, whose `size` leaves have the `root`.
+    """Open a copy for replaying the log `origin`, which has `size` leaves and this `root`.
 
-    With `resume` the one in `file`, if its leaves are the first ones of this log; else an empty one.
+    With `resume`, use the copy in `file` if it holds a prefix of this log. Otherwise start with an empty one.
     """
-    held = _held(file, tx, origin, size, root) if resume and file is not None else None
-    copy = ReplayCopy(file, held)
+    existing = _open_existing(file, tx, origin, size, root) if resume and file is not None else None
+    copy = ReplayCopy(file, existing)
     try:
         yield copy
     finally:
         copy.close()
 
 
-def _held(file: Path, tx: Tx, origin: str, size: int, root: bytes) -> Tx | None:
-    """The copy in `file`, inside a transaction that keeps others out; None where it is of no use."""
+def _open_existing(file: Path, tx: Tx, origin: str, size: int, root: bytes) -> Tx | None:
+    """Open the copy in `file` in an exclusive transaction. Return None if it is unusable."""
     if not file.is_file():
         return None
     connection = None
     try:
         connection = apsw.Connection(str(file), flags=apsw.SQLITE_OPEN_READWRITE)
         connection.execute("PRAGMA synchronous = OFF; PRAGMA temp_store = MEMORY; BEGIN EXCLUSIVE").fetchall()
-        if _is_beginning(connection, tx, origin, size, root):
+        if _is_prefix(connection, tx, origin, size, root):
             return connection
     except apsw.Error:
-        pass  # damaged, or another verification is at it
+        pass  # damaged, or in use by another verification
     if connection is not None:
         connection.close()
     return None
 
 
-def _is_beginning(copy: Tx, tx: Tx, origin: str, size: int, root: bytes) -> bool:
-    """Whether what was replayed into a copy is the beginning of this log, by a proof between the two roots."""
+def _is_prefix(copy: Tx, tx: Tx, origin: str, size: int, root: bytes) -> bool:
+    """Check with a consistency proof whether the copy holds a prefix of this log."""
     if migrate.version(copy) != len(migrate.load_migrations()):
         return False
     state = logs.state(copy)
@@ -133,13 +132,13 @@ def _is_beginning(copy: Tx, tx: Tx, origin: str, size: int, root: bytes) -> bool
     return True
 
 
-def _temporary(file: Path) -> Path | None:
-    """A new file beside `file`; None where that cannot be made. What runs that were killed left is removed first."""
+def _create_temporary(file: Path) -> Path | None:
+    """Create a temporary file next to `file`, or return None. Leftovers of killed runs are removed first."""
     try:
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        for left in file.parent.glob(f".{file.name}.*"):
-            if not _in_use(left):
-                left.unlink(missing_ok=True)
+        for leftover in file.parent.glob(f".{file.name}.*"):
+            if not _is_in_use(leftover):
+                leftover.unlink(missing_ok=True)
         handle, name = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
     except OSError:
         return None
@@ -147,22 +146,22 @@ def _temporary(file: Path) -> Path | None:
     return Path(name)
 
 
-def _in_use(file: Path) -> bool:
-    """Whether another verification is at work in a file."""
+def _is_in_use(file: Path) -> bool:
+    """Check whether another verification has the file locked."""
     try:
         with closing(apsw.Connection(str(file), flags=apsw.SQLITE_OPEN_READWRITE)) as connection:
             connection.execute("BEGIN EXCLUSIVE").fetchall()
     except apsw.BusyError:
         return True
     except apsw.Error:
-        return False  # it is no database, so nobody can be at work in it
+        return False  # not a database, so it cannot be in use
     return False
 
 
 def _replace(new: Path, file: Path) -> None:
-    """Put a finished copy in the place of the one before, unless another verification is at that one."""
-    if file.is_file() and _in_use(file):
-        raise BlockingIOError(errno.EBUSY, "another verification is at it")
+    """Replace the previous copy with a finished one, unless another verification is using it."""
+    if file.is_file() and _is_in_use(file):
+        raise BlockingIOError(errno.EBUSY, "another verification is using it")
     # The journal of a run that crashed would be played back into the new file.
     file.with_name(f"{file.name}-journal").unlink(missing_ok=True)
     new.replace(file)
