@@ -1,12 +1,12 @@
-"""Checks a ledger bundle or a proof of Cortex offline; this file needs Python 3.9 or later and nothing else.
+"""Offline verifier for Cortex ledger bundles and proofs. It needs only Python 3.9 or later.
 
     python verify.py PATH [--trust FILE] [--checkpoint NOTE_FILE]... [--receipts FILE]... [--verdicts] [--json]
 
-Tampering is found relative to what was kept outside PATH: trusted keys, saved checkpoints (a note, or the file of a
-witness with a line {"note": ...} for each), an agent's receipts. `id` in findings is the index of a leaf. A trust
-file has lines of `log <vkey> [url]`, `genesis <hash of leaf 0>`, `threshold <k>` and, as in C2SP tlog-policy, `witness
-<name> <vkey> [url]`, `group <name> <any|all|k> <member>...`, `quorum <name|none>`.
-Exit 0 valid, 1 tampered or refused, 3 could not check.
+Tampering is detected by comparing PATH with evidence from elsewhere: trusted keys, an agent's receipts, and saved
+checkpoints (a note, or a witness's file of {"note": ...} lines). In a finding, `id` is the index of a leaf.
+A trust file has the lines `log <vkey> [url]`, `genesis <hash of leaf 0>` and `threshold <k>`. As in C2SP tlog-policy,
+it may also have `witness <name> <vkey> [url]`, `group <name> <any|all|k> <member>...` and `quorum <name|none>`.
+The exit code is 0 if valid, 1 if tampered with or refused, and 3 if the check could not be completed.
 """
 
 from __future__ import annotations
@@ -42,14 +42,14 @@ RECEIPTS_MAX, NOTE_LINE_BYTES_MAX, ML_DSA_KEY_BYTES = 1_000_000, 4 * NOTE_BYTES_
 DISCLOSED = ["content", "type", "tags", "key", "source", "meta"]
 DISCLOSED += ["confidence", "valid_from", "valid_until", "thread", "seq"]
 MEMBERS = {"cortex-ledger/v1": ["log", "leaves", "checkpoints"], "cortex-proof/v1": ["leaf", "proof", "disclosure"]}
-_json = partial(json.loads, object_pairs_hook=tuple)  # a dict would keep one of two members of a name
-_PLAIN = (ValueError, json.JSONDecodeError, zipfile.BadZipFile, zlib.error)  # what exactly these say is for people
-_ERRORS = (*_PLAIN, OSError, EOFError, RuntimeError, ArithmeticError, TypeError, LookupError, AttributeError)
+_json = partial(json.loads, object_pairs_hook=tuple)  # a dict would silently drop a duplicate key
+_READABLE = (ValueError, json.JSONDecodeError, zipfile.BadZipFile, zlib.error)  # their messages are shown to the user
+_ERRORS = (*_READABLE, OSError, EOFError, RuntimeError, ArithmeticError, TypeError, LookupError, AttributeError)
 
-# A leaf in its canonical form (RFC 8785, fixed fields, no control characters) is exactly what this matches.
+# This matches exactly the leaves in canonical form (RFC 8785, fixed fields, no control characters).
 _TEXT = r'"[^"\\\x00-\x1f\x7f-\x9f]*(?:\\["\\][^"\\\x00-\x1f\x7f-\x9f]*)*"'
 _NUMBER = "(0|[1-9][0-9]{0,15})"
-# Python 3.14 reads 24:00 too.
+# The pattern limits the hour because Python 3.14 would also parse 24:00.
 _TIME = r"[0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3]):[0-9]{2}:[0-9]{2}\.[0-9]{6}"
 _LEAF = re.compile(
     rf'{{"actor":{_TEXT},"batch":{_NUMBER},"batch_n":{_NUMBER},"digest":(null|{_TEXT}),"idx":{_NUMBER},'
@@ -64,10 +64,10 @@ _PROMISE, _CHECKPOINT = f"cortex-promise/v1\n{_BODY}", f"{_BODY}(?:[^\x00-\x1f\x
 _HASHES = "((?:[A-Za-z0-9+/]{43}=\n){0,53})"
 _PROOF = f"c2sp\\.org/tlog-proof@v1\n(?:extra ([A-Za-z0-9+/=]{{1,5464}})\n)?index {_NUMBER}\n{_HASHES}\n(?s:(.+))"
 
-Key = tuple[str, bytes, bytes]  # name, key id, and the public key or a signature by it
-Keys = list[tuple[int, Key]]  # each from the size of a log on
-Leaf = tuple[tuple[int, int], str, int, str, str, Any]  # batch, digest as JSON, idx, prev, ts, in leaf 0 the log's key
-Row = dict[str, Any]  # an object of a votes leaf
+Key = tuple[str, bytes, bytes]  # name, key id, and either the public key or a signature by it
+Keys = list[tuple[int, Key]]  # each key with the log size from which it is valid
+Leaf = tuple[tuple[int, int], str, int, str, str, Any]  # batch, digest as JSON, idx, prev, ts, the log's key (leaf 0)
+Row = dict[str, Any]  # a JSON object in a leaf of the votes log
 Place = tuple[int, str, str]  # idx, prev, ts
 
 
@@ -79,12 +79,12 @@ class Note(NamedTuple):
     signatures: list[Key]
 
 
-def _need(good: object, what: str) -> None:
-    if not good:
-        raise ValueError(what)
+def _require(condition: object, message: str) -> None:
+    if not condition:
+        raise ValueError(message)
 
 
-def _many(count: int, word: str) -> str:
+def _pluralize(count: int, word: str) -> str:
     return f"{count} {word}{'s' * (count != 1)}"
 
 
@@ -102,39 +102,39 @@ class Report:
         if not unless:
             self.findings.append({"code": code, "id": str(where), "what": what})
             count = len(self.findings)
-            _need(count < FINDINGS_MAX and code != "REFUSED", f"stopped after {count} findings")
+            _require(count < FINDINGS_MAX and code != "REFUSED", f"stopped after {count} findings")
 
     def say(self, what: str, mark: str = "ok") -> None:
         if not self.findings:
             self.notes.append(f"{mark}  {what}")
 
     def __str__(self) -> str:
-        found = ["FAIL {code} id={id} {what}".format(**found) for found in self.findings]
-        counted = [f"verdict {json.dumps(row)}" for row in self.verdicts]
-        counted += [f"agent {json.dumps(row)}" for row in self.agents]
+        failures = ["FAIL {code} id={id} {what}".format(**failures) for failures in self.findings]
+        rows = [f"verdict {json.dumps(row)}" for row in self.verdicts]
+        rows += [f"agent {json.dumps(row)}" for row in self.agents]
         ends = {
-            0: "valid, as far as the lines above go",
-            1: f"NOT VALID: {_many(len(found), 'finding')}",
+            0: "valid, within the limits listed above",
+            1: f"NOT VALID: {_pluralize(len(failures), 'finding')}",
             3: "not checked",
         }
         end = ends[self.exit_code] + (f" ({self.error})" if self.error else "")
-        return "\n".join([*self.notes, *counted, *found, end])
+        return "\n".join([*self.notes, *rows, *failures, end])
 
 
-# Ed25519 (RFC 8032), strictly: canonical encodings only, S below the group order, no points of small order, and the
-# equation without the cofactor. Points are (X, Y, Z, T) with x = X/Z, y = Y/Z, xy = T/Z. Points to be added often are
-# kept as (y + x, y - x, 2dxy), which takes a multiplication less.
+# Strict Ed25519 (RFC 8032): only canonical encodings, S below the group order, no points of small order, and the
+# cofactorless equation. Points are (X, Y, Z, T) with x = X/Z, y = Y/Z, xy = T/Z. Precomputed points are stored as (y +
+# x, y - x, 2dxy), which saves one multiplication per addition.
 _P, _ORDER = 2**255 - 19, 2**252 + 27742317777372353535851937790883648493
 _D, _I = -121665 * pow(121666, -1, _P) % _P, pow(2, (_P - 1) // 4, _P)
 _Point = tuple[int, int, int, int]
 _Table = list[list[tuple[int, int, int]]]
-# A key that signs so often gets a table that spares the doublings (8 ms and 400 KiB each), if it is among the first.
+# A key gets a precomputed table (8 ms and 400 KiB) at its _TABLE_AFTER_USES-th use, up to _TABLES_MAX keys.
 _OFTEN, _TABLES_MAX, _KEY_BITS, _BASE_BITS = 20, 64, 5, 6
 
 
-def _add(one: _Point, two: _Point) -> _Point:
-    a, b = (one[1] - one[0]) * (two[1] - two[0]) % _P, (one[1] + one[0]) * (two[1] + two[0]) % _P
-    c, d = 2 * _D * one[3] * two[3] % _P, 2 * one[2] * two[2] % _P
+def _add(p: _Point, q: _Point) -> _Point:
+    a, b = (p[1] - p[0]) * (q[1] - q[0]) % _P, (p[1] + p[0]) * (q[1] + q[0]) % _P
+    c, d = 2 * _D * p[3] * q[3] % _P, 2 * p[2] * q[2] % _P
     e, f, g, h = b - a, d - c, d + c, b + a
     return e * f % _P, g * h % _P, f * g % _P, e * h % _P
 
@@ -158,8 +158,8 @@ def _decode(encoded: bytes) -> _Point | None:
 
 
 def _table(point: _Point, bits: int, places: int) -> _Table:
-    """For each place of a scalar, of so many bits, the multiples of the point that a digit there stands for."""
-    points, products, kept, width = list[_Point](), [1], list[tuple[int, int, int]](), (1 << bits) - 1
+    """Precompute the multiples of a point for every digit value at each of `places` digits of `bits` bits."""
+    points, products, entries, width = list[_Point](), [1], list[tuple[int, int, int]](), (1 << bits) - 1
     for _ in range(places):
         multiple = point
         for _ in range(width):
@@ -170,14 +170,14 @@ def _table(point: _Point, bits: int, places: int) -> _Table:
     inverse = pow(products.pop(), -1, _P)  # one inversion serves all points (Montgomery)
     while points:
         x, y, z, _ = points.pop()
-        own, inverse = inverse * products.pop() % _P, inverse * z % _P
-        x, y = x * own % _P, y * own % _P
-        kept.append(((y + x) % _P, (y - x) % _P, 2 * _D * x * y % _P))
-    return [kept[at - width : at][::-1] for at in range(len(kept), 0, -width)]
+        z_inverse, inverse = inverse * products.pop() % _P, inverse * z % _P
+        x, y = x * z_inverse % _P, y * z_inverse % _P
+        entries.append(((y + x) % _P, (y - x) % _P, 2 * _D * x * y % _P))
+    return [entries[at - width : at][::-1] for at in range(len(entries), 0, -width)]
 
 
 def _add_multiple(point: _Point, table: _Table, scalar: int) -> _Point:
-    """The point and so many times that of a table."""
+    """Return `point` plus `scalar` times the point that `table` was built from."""
     x, y, z, t = point
     mask = len(table[0])
     bits = mask.bit_length()
@@ -193,7 +193,7 @@ def _add_multiple(point: _Point, table: _Table, scalar: int) -> _Point:
 
 
 def _times(table: _Table, scalar: int) -> _Point:
-    """So many times the point of a table of one place of four bits."""
+    """Return `scalar` times the point of a table that has a single 4-bit window."""
     x, y, z, t = 0, 1, 1, 0
     for digit in f"{scalar:x}":
         for _ in range(4):
@@ -205,31 +205,33 @@ def _times(table: _Table, scalar: int) -> _Point:
     return x, y, z, t
 
 
-class _Public:
-    """A public key, negated, with what makes it quick to multiply."""
+class _PublicKey:
+    """A negated public key, with a table for fast multiplication."""
 
     tables = 0
 
     def __init__(self, point: _Point) -> None:
         self.point, self.uses, self.table = point, 0, _table(point, 4, 1)
 
-    def times(self, scalar: int) -> _Point:
+    def multiply(self, scalar: int) -> _Point:
         self.uses += 1
-        if self.uses == _OFTEN and _Public.tables < _TABLES_MAX:
-            _Public.tables += 1
+        if self.uses == _OFTEN and _PublicKey.tables < _TABLES_MAX:
+            _PublicKey.tables += 1
             self.table = _table(self.point, _KEY_BITS, -(-253 // _KEY_BITS))
-        return _add_multiple((0, 1, 1, 0), self.table, scalar) if len(self.table) > 1 else _times(self.table, scalar)
+        if len(self.table) > 1:
+            return _add_multiple((0, 1, 1, 0), self.table, scalar)
+        return _times(self.table, scalar)
 
 
 @lru_cache(maxsize=2048)
-def _public(encoded: bytes) -> _Public | None:
-    """The key of 32 bytes; None for what is no point in canonical form, or one of small order."""
+def _public(encoded: bytes) -> _PublicKey | None:
+    """Decode a 32-byte key. Return None for a non-canonical encoding or a point of small order."""
     negated = _decode(encoded[:31] + bytes([encoded[31] ^ 128]))
-    return None if negated is None or _multiply(negated, 8)[0] == 0 else _Public(negated)
+    return None if negated is None or _multiply(negated, 8)[0] == 0 else _PublicKey(negated)
 
 
 @lru_cache(maxsize=1)
-def _base() -> _Table:
+def _build_base_table() -> _Table:
     point = _decode(b"\x58" + b"\x66" * 31)
     return _table(point, _BASE_BITS, -(-253 // _BASE_BITS)) if point else []
 
@@ -240,14 +242,14 @@ def verify_ed25519(public: bytes, message: bytes, signature: bytes) -> bool:
     if key is None or scalar >= _ORDER:
         return False
     hashed = int.from_bytes(hashlib.sha512(signature[:32] + public + message).digest(), "little") % _ORDER
-    point = _add_multiple(key.times(hashed), _base(), scalar)
+    point = _add_multiple(key.multiply(hashed), _build_base_table(), scalar)
     inverse = pow(point[2], -1, _P)
     x, y = point[0] * inverse % _P, point[1] * inverse % _P
     return signature[:32] == (y | (x & 1) << 255).to_bytes(32, "little") and _multiply(point, 8)[0] != 0
 
 
 class _Signatures:
-    """Signatures of leaves, checked many at a time: by other processes where there are enough to be worth it."""
+    """A queue of leaf signatures that are checked in batches, in worker processes if there are enough."""
 
     MANY, ENOUGH = 8_192, 2_048
 
@@ -265,20 +267,20 @@ class _Signatures:
 
     def check(self) -> None:
         if self.jobs > 1 and self.map is map and len(self.places) >= self.ENOUGH:
-            self._start()
+            self._start_workers()
         try:
             good = list(self.map(verify_ed25519, *self.columns))
-        except (OSError, RuntimeError):  # a process could not start, or was ended
+        except (OSError, RuntimeError):  # a worker could not start, or was killed
             good, self.map, self.jobs = list(map(verify_ed25519, *self.columns)), map, 1
         for code, where in dict.fromkeys(itertools.compress(self.places, [not one for one in good])):
-            told = "the vote is not signed by its key" if code == "AGENT_SIG" else "not signed by who has to sign it"
-            self.report.fail(code, where, told)
+            message = "the vote is not signed by its key" if code == "AGENT_SIG" else "a required signature is invalid"
+            self.report.fail(code, where, message)
         self.count += len(self.places)
         for values in (self.places, *self.columns):
             values.clear()
 
-    def _start(self) -> None:
-        try:  # importing this takes longer than checking a small log; forking a process with threads is not safe
+    def _start_workers(self) -> None:
+        try:  # The import is slower than checking a small log. Spawn, since forking with threads is unsafe.
             context = importlib.import_module("multiprocessing").get_context("spawn")
             pool = self.pool.enter_context(concurrent.futures.ProcessPoolExecutor(self.jobs, mp_context=context))
             self.map = partial(pool.map, chunksize=256)
@@ -288,49 +290,50 @@ class _Signatures:
 
 def _unbase64(text: str) -> bytes:
     raw = base64.b64decode(text, validate=True)
-    _need(base64.b64encode(raw).decode() == text, "base64 in another form than the canonical")
+    _require(base64.b64encode(raw).decode() == text, "base64 is not in canonical form")
     return raw
 
 
 def parse_vkey(text: str, algorithm: int = 1) -> Key:
-    """The key of a `<name>+<key id>+<base64>` text; ValueError unless Ed25519 of that use, or ML-DSA of a witness."""
+    """Parse `<name>+<key id>+<base64>`. Raises ValueError unless it is Ed25519, or a witness's ML-DSA key."""
     name, key_id, encoded = [*text.split("+", 2), "", ""][:3]
     raw = _unbase64(encoded)
     hashed = hashlib.sha256(name.encode() + b"\n" + raw).hexdigest()
     ml_dsa = len(raw) == 1 + ML_DSA_KEY_BYTES and raw[0] == 6
-    _need(algorithm == 4 or not ml_dsa, f"the log {name[:80]} has an ML-DSA-44 key, which cannot be checked yet")
-    whole = re.fullmatch(_NAME, name) and (ml_dsa or (len(raw) == 33 and raw[0] == algorithm)) and hashed[:8] == key_id
-    _need(whole, "not a whole Ed25519 verifier key <name>+<key id>+<base64>")
+    _require(algorithm == 4 or not ml_dsa, f"the log {name[:80]} has an ML-DSA-44 key, which cannot be checked yet")
+    valid = re.fullmatch(_NAME, name) and (ml_dsa or (len(raw) == 33 and raw[0] == algorithm)) and hashed[:8] == key_id
+    _require(valid, "invalid Ed25519 verifier key: expected <name>+<key id>+<base64>")
     return name, bytes.fromhex(key_id), raw[1:]
 
 
 def parse_note(text: str, body: str = _CHECKPOINT) -> Note:
-    """The checkpoint of a signed note (C2SP), or the promise; ValueError if it is malformed."""
+    """Parse a signed note (C2SP) that holds a checkpoint or a promise. Raises ValueError if it is malformed."""
     matched = re.fullmatch(f"({body})\n((?:{_SIGNATURE}){{1,64}})", text) if len(text) <= NOTE_BYTES_MAX else None
     if matched is None or len(text.encode()) > NOTE_BYTES_MAX or int(matched[3]) > INTEGER_MAX:
         raise ValueError("not a checkpoint in canonical form")
-    signatures = [(name, (raw := _unbase64(text))[:4], raw[4:]) for name, text in re.findall(_SIGNATURE, matched[5])]
+    lines = re.findall(_SIGNATURE, matched[5])
+    signatures = [(name, (raw := _unbase64(text))[:4], raw[4:]) for name, text in lines]
     return Note(matched[2], int(matched[3]), _unbase64(matched[4]), matched[1].encode(), signatures)
 
 
-def _signed_by(note: Note, keys: Iterable[Key]) -> list[tuple[bytes, bool]]:
-    """The keys that a note names of these, each with whether its signature is good."""
+def _verify_signatures(note: Note, keys: Iterable[Key]) -> list[tuple[bytes, bool]]:
+    """Return each of `keys` that has a signature in the note, and whether that signature is valid."""
     lines = ((key, line[2]) for key in keys for line in note.signatures if key[:2] == line[:2])
     return [(key[2], verify_ed25519(key[2], note.signed, signature)) for key, signature in lines]
 
 
-def _cosigned_by(note: Note, key: Key) -> list[bool]:
-    """Whether each cosignature (C2SP, v1) by a witness is good."""
-    good = []
+def _verify_witness(note: Note, key: Key) -> list[bool]:
+    """Return the validity of each of a witness's cosignatures (C2SP, v1) in the note."""
+    results = []
     for line in note.signatures:
         if key[:2] == line[:2] and len(key[2]) != ML_DSA_KEY_BYTES:
-            told = b"cosignature/v1\ntime %d\n" % int.from_bytes(line[2][:8], "big") + note.signed
-            good.append(line[2][:1] < b"\x80" and verify_ed25519(key[2], told, line[2][8:]))
-    return good
+            message = b"cosignature/v1\ntime %d\n" % int.from_bytes(line[2][:8], "big") + note.signed
+            results.append(line[2][:1] < b"\x80" and verify_ed25519(key[2], message, line[2][8:]))
+    return results
 
 
 class _Trust:
-    """What the caller believes: keys of logs and witnesses, how many of them have to sign, the first leaf."""
+    """A trust file: the keys of logs and witnesses, the signatures required, and the genesis hash."""
 
     FORMS = {"log": (1, 2), "genesis": (1, 1), "threshold": (1, 1), "witness": (2, 3), "group": (3, 999)}
     FORMS["quorum"] = (1, 1)
@@ -341,52 +344,52 @@ class _Trust:
 
     def read(self, line: str) -> None:
         word, *rest = re.split("[ \t]+", line)
-        least, most = self.FORMS.get(word, (1, 0))
-        room = word != "log" or len(self.keys) < TRUST_NAMES_MAX
-        _need(room and least <= len(rest) <= most, f"the line {line[:80]!r} is not known, or one too many")
+        min_words, max_words = self.FORMS.get(word, (1, 0))
+        has_room = word != "log" or len(self.keys) < TRUST_NAMES_MAX
+        _require(has_room and min_words <= len(rest) <= max_words, f"invalid line, or too many keys: {line[:80]!r}")
         if word == "log":
             self.keys.append(parse_vkey(rest[0]))
         elif word == "genesis":
-            _need(re.fullmatch("[0-9a-f]{64}", rest[0]), "a genesis that is no hash of 64 hex digits")
+            _require(re.fullmatch("[0-9a-f]{64}", rest[0]), "genesis must be a hash of 64 hex digits")
             self.genesis.add(rest[0])
         elif word == "threshold":
-            _need(re.fullmatch("[1-9][0-9]{0,8}", rest[0]) and not self.threshold, "a second threshold, or no number")
+            _require(re.fullmatch("[1-9][0-9]{0,8}", rest[0]) and not self.threshold, "invalid or duplicate threshold")
             self.threshold = int(rest[0])
         elif word == "quorum":
-            _need(not self.quorum and (rest[0] == "none" or self._named(rest[0])), "a second quorum, or of nobody")
+            _require(not self.quorum and (rest[0] == "none" or self._is_defined(rest[0])), "unknown or second quorum")
             self.quorum = rest[0]
         else:
             self._define(word, *rest)
 
-    def _named(self, name: str) -> bool:
+    def _is_defined(self, name: str) -> bool:
         return name in self.witnesses or name in self.groups
 
-    def _define(self, word: str, name: str, what: str, *rest: str) -> None:
-        room = len(self.witnesses) + len(self.groups) < 2 * TRUST_NAMES_MAX
-        _need(room and name != "none" and not self._named(name), f"the name {name[:80]!r} is taken, or one too many")
+    def _define(self, word: str, name: str, value: str, *rest: str) -> None:
+        allowed = len(self.witnesses) + len(self.groups) < 2 * TRUST_NAMES_MAX and name != "none"
+        _require(allowed and not self._is_defined(name), f"duplicate name, or too many names: {name[:80]!r}")
         if word == "witness":
-            self.witnesses[name] = parse_vkey(what, 4)
+            self.witnesses[name] = parse_vkey(value, 4)
             return
-        taken = [member for _, members in self.groups.values() for member in members]
-        fits = all(self._named(member) for member in rest) and len({*taken, *rest}) == len(taken) + len(rest)
-        _need(fits, f"the group {name[:80]!r} names one that is not defined above, or that is a member already")
-        number = int(what) if re.fullmatch("[1-9][0-9]{0,8}", what) else {"any": 1, "all": len(rest)}.get(what, 0)
-        _need(0 < number <= len(rest), f"the group {name[:80]!r} asks for another number than it has members")
+        grouped = [member for _, members in self.groups.values() for member in members]
+        fits = all(self._is_defined(member) for member in rest) and len({*grouped, *rest}) == len(grouped) + len(rest)
+        _require(fits, f"the group {name[:80]!r} has a member that is not defined above, or is already in a group")
+        number = int(value) if re.fullmatch("[1-9][0-9]{0,8}", value) else {"any": 1, "all": len(rest)}.get(value, 0)
+        _require(0 < number <= len(rest), f"the group {name[:80]!r} has an invalid threshold for its number of members")
         self.groups[name] = (number, list(rest))
 
     def check(self) -> None:
         own, seen = [(name, public) for name, _, public in self.keys], [key[2] for key in self.witnesses.values()]
-        _need(own and len(set(own)) == len(own) and len(set(seen)) == len(seen), "it names no log, or one key twice")
+        _require(own and len(set(own)) == len(own) and len(set(seen)) == len(seen), "no log key, or a duplicate key")
         counts = [sum(name == other for other, _ in own) for name, _ in own]
-        _need(self.threshold <= min(counts), f"a threshold of {self.threshold} where a log has {min(counts)} keys")
+        _require(self.threshold <= min(counts), f"the threshold is {self.threshold}, but a log has {min(counts)} keys")
 
-    def agree(self, note: Note, known: list[Key], report: Report) -> None:
-        """Hold a checkpoint against the threshold and the quorum, and say who signed it."""
-        signed = len({public for public, good in _signed_by(note, known) if good})
-        seen = {name for name, key in self.witnesses.items() if (lines := _cosigned_by(note, key)) and all(lines)}
-        told = f"signed by {signed} of {len(known)} log keys"
-        told += f", cosigned by {len(seen)} of {len(self.witnesses)} witnesses"
-        bad = any(not all(_cosigned_by(note, key)) for key in self.witnesses.values())
+    def check_quorum(self, note: Note, known: list[Key], report: Report) -> None:
+        """Check a checkpoint against the threshold and the quorum, and report who signed it."""
+        signed = len({public for public, good in _verify_signatures(note, known) if good})
+        seen = {name for name, key in self.witnesses.items() if (lines := _verify_witness(note, key)) and all(lines)}
+        summary = f"signed by {signed} of {len(known)} log keys"
+        summary += f", cosigned by {len(seen)} of {len(self.witnesses)} witnesses"
+        bad = any(not all(_verify_witness(note, key)) for key in self.witnesses.values())
         ml_dsa = {name: key[:2] for name, key in self.witnesses.items() if len(key[2]) == ML_DSA_KEY_BYTES}
         unchecked = {name for name, key in ml_dsa.items() if any(key == line[:2] for line in note.signatures)}
         enough = signed >= (self.threshold or 1) and self._has_quorum(seen | unchecked) and not bad
@@ -395,9 +398,9 @@ class _Trust:
             report.say(limit, "--")
             if enough and not self._has_quorum(seen):
                 report.error = f"the quorum depends on {limit}"
-        asked = f"threshold {self.threshold or 1}, quorum {ascii(self.quorum or 'none')[1:-1]}"
-        report.fail("CHECKPOINT_SIG", note.size, f"{told}: not what is asked for ({asked})", unless=enough)
-        report.say(f"checkpoint of {note.size}: {told} ({asked})", "--" if report.error else "ok")
+        required = f"threshold {self.threshold or 1}, quorum {ascii(self.quorum or 'none')[1:-1]}"
+        report.fail("CHECKPOINT_SIG", note.size, f"{summary}: not enough valid signatures ({required})", unless=enough)
+        report.say(f"checkpoint of {note.size}: {summary} ({required})", "--" if report.error else "ok")
 
     def _has_quorum(self, seen: set[str]) -> bool:
         for name, (number, members) in self.groups.items():
@@ -407,7 +410,7 @@ class _Trust:
 
 
 def parse_leaf(line: bytes) -> Leaf | None:
-    """The leaf of a line, or None when the line is not exactly what a log writes."""
+    """Parse a leaf of the transactions log. Return None unless the line is in canonical form."""
     try:
         matched = _LEAF.fullmatch(line.decode()) if len(line) <= LINE_BYTES_MAX else None
         first, count, digest, index, kind, prev, subject, ts = matched.groups() if matched else [""]
@@ -420,7 +423,7 @@ def parse_leaf(line: bytes) -> Leaf | None:
     return (batch, digest, idx, prev, ts, key) if placed else None
 
 
-# The votes log. Its leaves, too, are exactly what these match, but for what `_within` says.
+# The votes log. Its canonical leaves are those that match these patterns and pass `_is_within_limits`.
 _HEX, _ID = '"[0-9a-f]{64}"', '"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"'
 _AGENT, _SIGN, _DIGITS = '"[A-Za-z0-9._@-]{1,64}"', "(?:-1|0|1)", "(?:0|[1-9][0-9]{0,15})"
 _GLOBS, _OWNER = rf"\[{_TEXT}(?:,{_TEXT}){{0,15}}\]", '"(?:agent|server)"'
@@ -428,15 +431,15 @@ _BOUNDS = {"cap_e6": (0, 10**6), "half_life_days": (1, 36_500), "settle_s": (0, 
 _BOUNDS.update(dict.fromkeys(["ceiling_e6", "floor_e6"], (1, 999_999)))
 _BOUNDS.update(dict.fromkeys(["contested", "quorum", "resolve"], (1, 1_000)))
 _BOUNDS.update(dict.fromkeys(["judge_e6", "threshold_e6"], (1, 10**8)))
-_LEVELS = ["revoked", "untrusted", "standard", "trusted"]  # from the lowest on
+_LEVELS = ["revoked", "untrusted", "standard", "trusted"]  # lowest first
 
 
-def _object(**members: str) -> str:
+def _build_pattern(**members: str) -> str:
     return "{" + ",".join(f'"{name}":{members[name]}' for name in sorted(members)) + "}"
 
 
-_PRIOR = _object(**dict.fromkeys(_LEVELS[1:], rf"\[{_DIGITS},{_DIGITS}\]"))
-_POLICY = _object(prior=_PRIOR, rule='"(?:weighted|linear)"', **dict.fromkeys(_BOUNDS, _DIGITS))
+_PRIOR = _build_pattern(**dict.fromkeys(_LEVELS[1:], rf"\[{_DIGITS},{_DIGITS}\]"))
+_POLICY = _build_pattern(prior=_PRIOR, rule='"(?:weighted|linear)"', **dict.fromkeys(_BOUNDS, _DIGITS))
 _FACT = {"fact": _ID, "fact_digest": _HEX, "reason_digest": f"(?:null|{_HEX})"}
 _ADDS = {"agent": _AGENT, "by": _HEX, "custody": _OWNER, "op": '"(?:add|rotate)"', "projects": _GLOBS}
 _TRUSTED = {"agent": _AGENT, "admin": f"(?:null|{_HEX})", "trust": f'"(?:{"|".join(_LEVELS[1:])})"'}
@@ -453,8 +456,8 @@ _EVENTS: list[tuple[str, dict[str, str]]] = [
     ("restored", {"root": _HEX, "size": _DIGITS, "vkey": _TEXT}),
 ]
 _VOTES_LEAVES = [
-    _object(
-        event=_object(at=f'"{_TIME}Z"', id=_ID, key=_HEX, log=_TEXT, v="1", **members),
+    _build_pattern(
+        event=_build_pattern(at=f'"{_TIME}Z"', id=_ID, key=_HEX, log=_TEXT, v="1", **members),
         idx="0" if kind == "genesis" else "[1-9][0-9]{0,15}",
         kind=f'"{kind}"',
         prev=_HEX,
@@ -469,19 +472,19 @@ _VOTES_LEAF = re.compile("|".join(_VOTES_LEAVES))
 
 
 def parse_vote_leaf(line: bytes) -> Row | None:
-    """The leaf of a line of the votes log, or None when the line is not exactly what that log writes."""
+    """Parse a leaf of the votes log. Return None unless the line is in canonical form."""
     try:
         if len(line) > LINE_BYTES_MAX or not _VOTES_LEAF.fullmatch(text := line.decode()):
             return None
         leaf: Row = json.loads(text)
         datetime.fromisoformat(leaf["ts"][:-1])
-        return leaf if _within(leaf["event"], leaf) else None
+        return leaf if _is_within_limits(leaf["event"], leaf) else None
     except ValueError:
         return None
 
 
-def _within(event: Row, leaf: Row) -> bool:
-    """Whether times, numbers, lengths and lists are what they may be."""
+def _is_within_limits(event: Row, leaf: Row) -> bool:
+    """Check the times, numbers, lengths and lists of an event, which the patterns cannot express."""
     datetime.fromisoformat(event["at"][:-1])
     if "vkey" in event:
         parse_vkey(event["vkey"])
@@ -489,60 +492,60 @@ def _within(event: Row, leaf: Row) -> bool:
     texts, globs = [event["log"], event.get("author", "-"), event.get("vkey", "-")], event.get("projects") or ["*"]
     short = all(0 < len(text) <= TEXT_CHARS_MAX for text in texts) and all(0 < len(glob) <= 128 for glob in globs)
     policy = event.get("policy", {})
-    held = all(least <= policy[name] <= most for name, (least, most) in _BOUNDS.items() if policy)
-    held = held and all(1 <= units <= 10_000 for prior in policy.get("prior", {}).values() for units in prior)
-    return short and held and max(numbers) <= INTEGER_MAX and numbers[2] > 0 and globs == sorted(set(globs))
+    bounded = all(least <= policy[name] <= most for name, (least, most) in _BOUNDS.items() if policy)
+    bounded = bounded and all(1 <= units <= 10_000 for prior in policy.get("prior", {}).values() for units in prior)
+    return short and bounded and max(numbers) <= INTEGER_MAX and numbers[2] > 0 and globs == sorted(set(globs))
 
 
 def _check_signed(line: bytes, leaf: Row, signatures: _Signatures | None, report: Report) -> None:
-    """Have the signatures of an event checked; that they are as many as they should be is seen at once."""
+    """Check that an event has the right number of signatures, and queue them for verification."""
     kind, event = leaf["kind"], leaf["event"]
     names = {"agent": ["key", "admin"], "key": ["by", "key"], "admin": ["key", "new"]}.get(kind, ["key"])
     keys = [event[name] for name in (["by"] if event.get("op") == "revoke" else names) if event[name]]
     code, prefix = ("AGENT_SIG", "ballot/v1") if kind == "vote" else ("EVENT_SIG", f"event/v1\n{kind}")
-    told = f"cortex-{prefix}\n".encode() + line[len('{"event":') : line.index(b',"idx":')]
-    whole = len(keys) == len(leaf["sigs"])
-    report.fail(code, leaf["idx"], f"{len(leaf['sigs'])} signatures where {len(keys)} should be", unless=whole)
-    for at, key in enumerate(keys if whole else []):
+    message = f"cortex-{prefix}\n".encode() + line[len('{"event":') : line.index(b',"idx":')]
+    complete = len(keys) == len(leaf["sigs"])
+    report.fail(code, leaf["idx"], f"expected {len(keys)} signatures, got {len(leaf['sigs'])}", unless=complete)
+    for at, key in enumerate(keys if complete else []):
         if signatures:
-            signatures.add(code, leaf["idx"], bytes.fromhex(key), told, bytes.fromhex(leaf["sigs"][at]))
+            signatures.add(code, leaf["idx"], bytes.fromhex(key), message, bytes.fromhex(leaf["sigs"][at]))
 
 
 _UNIT, _FADING, _DAY = 10**6, 10**12, 86_400 * 10**6
 _FORTY = Context(prec=40, rounding=ROUND_HALF_EVEN, Emin=MIN_EMIN, Emax=MAX_EMAX, traps=[])
-_EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001 - times of the log are UTC, all of them
+_EPOCH = datetime(1970, 1, 1)  # noqa: DTZ001  # all times in the log are UTC
 _LN2 = Decimal(2).ln(_FORTY)
 _DECIDED = {"verified": 1, "disputed": -1}
 
 
-def _micros(ts: str) -> int:
+def _to_micros(ts: str) -> int:
     passed = datetime.fromisoformat(ts.rstrip("Z")) - _EPOCH
     return (passed.days * 86_400 + passed.seconds) * _UNIT + passed.microseconds
 
 
-# The last time that there is.
-_LAST = _micros("9999-12-31T23:59:59.999999Z")
+# The latest time that a log can store.
+_LAST = _to_micros("9999-12-31T23:59:59.999999Z")
 
 
-def _packed(event_id: str) -> bytes:
-    """An id in little room: those of a whole log are kept."""
+def _pack_id(event_id: str) -> bytes:
+    """Pack an event id into 16 bytes, since all ids of a log are held in memory."""
     return bytes.fromhex(event_id.replace("-", ""))
 
 
 @lru_cache(maxsize=4096)
-def _left(days: int, half_life_days: int) -> int:
-    """What is left of 10^12 after so many days. Products and quotients are rounded from left to right."""
+def _compute_decay(days: int, half_life_days: int) -> int:
+    """Return the share that remains after `days`, times 10^12. Each operation is rounded, from left to right."""
     with localcontext(_FORTY):
         return int((-days * _LN2 / half_life_days).exp() * _FADING)
 
 
-def _faded(evidence: int, days: int, policy: Row) -> int:
-    return evidence * _left(days, policy["half_life_days"]) // _FADING if days > 0 else evidence
+def _fade(evidence: int, days: int, policy: Row) -> int:
+    return evidence * _compute_decay(days, policy["half_life_days"]) // _FADING if days > 0 else evidence
 
 
 @lru_cache(maxsize=65_536)
-def _weight(a_e6: int, b_e6: int, lowered: bool, floor_e6: int, ceiling_e6: int) -> int:
-    """The weight by evidence, prior included; `lowered` takes one standard deviation of Beta(a, b) off first."""
+def _compute_weight(a_e6: int, b_e6: int, lowered: bool, floor_e6: int, ceiling_e6: int) -> int:
+    """Return the weight for this evidence (with its prior). `lowered` subtracts one standard deviation first."""
     with localcontext(_FORTY):
         a, b = Decimal(a_e6) / _UNIT, Decimal(b_e6) / _UNIT
         r = a / (a + b)
@@ -562,53 +565,53 @@ class _Agent:
     def vouched(self) -> bool:
         return self.level in ("standard", "trusted")
 
-    def now(self, day: int, policy: Row) -> list[int]:
-        return [_faded(part, day - self.day, policy) for part in self.evidence]
+    def decay(self, day: int, policy: Row) -> list[int]:
+        return [_fade(part, day - self.day, policy) for part in self.evidence]
 
-    def weight(self, evidence: list[int], policy: Row) -> int:
+    def weigh(self, evidence: list[int], policy: Row) -> int:
         if self.level == "revoked":
             return 0
         a, b = (prior * _UNIT + part for prior, part in itertools.zip_longest(policy["prior"][self.level], evidence))
-        return _weight(a, b, not self.vouched, policy["floor_e6"], policy["ceiling_e6"])
+        return _compute_weight(a, b, not self.vouched, policy["floor_e6"], policy["ceiling_e6"])
 
     def gain(self, agreed: bool, amount: int, day: int, policy: Row) -> None:
-        self.evidence, at = self.now(day, policy), 0 if agreed else 1
+        self.evidence, at = self.decay(day, policy), 0 if agreed else 1
         self.evidence[at], self.day = max(0, self.evidence[at] + amount), day
 
 
-class _Held(NamedTuple):
-    """What an agent holds of a text of a fact."""
+class _Vote(NamedTuple):
+    """An agent's current vote on one revision of a fact."""
 
     vote: int
     weight: int
     vouched: bool
     own: bool
-    counted: bool  # no longer where the agent was revoked
+    counted: bool  # false once the agent is revoked
 
 
 class _Tally:
-    __slots__ = ("digest", "due", "fact", "held", "judged", "resolved", "settled", "sigma", "sums", "tenths", "verdict")
+    __slots__ = ("cast", "digest", "due", "fact", "judged", "resolved", "settled", "sigma", "sums", "tenths", "verdict")
 
     def __init__(self, fact: str, digest: str) -> None:
-        self.fact, self.digest, self.held, self.judged = fact, digest, dict[str, _Held](), dict[str, list[int]]()
-        # Weights with their signs and without, of vouched agents and of others; then voters for and against, vouched
-        # ones of positive weight and all that are not revoked.
+        self.fact, self.digest, self.cast, self.judged = fact, digest, dict[str, _Vote](), dict[str, list[int]]()
+        # `sums` has the signed and absolute weights of vouched agents, then of the others, followed by the voters for
+        # and against: first vouched agents of positive weight, then all unrevoked agents.
         self.sums, self.sigma, self.tenths, self.verdict = [0] * 8, 0, 10, "none"
         self.due: int | None = None
         self.settled = self.resolved = 0
 
-    def put(self, name: str, held: _Held) -> None:
-        for one, times in ((self.held.get(name), -1), (held, 1)):
-            if one and one.vote:
-                sums, against = self.sums, one.vote < 0
-                sums[0 if one.vouched else 2] += times * one.weight * one.vote
-                sums[1 if one.vouched else 3] += times * one.weight
-                sums[4 + against] += times * (one.vouched and one.weight > 0)
-                sums[6 + against] += times * one.counted
-        self.held[name] = held
+    def put(self, name: str, current: _Vote) -> None:
+        for vote, times in ((self.cast.get(name), -1), (current, 1)):
+            if vote and vote.vote:
+                sums, against = self.sums, vote.vote < 0
+                sums[0 if vote.vouched else 2] += times * vote.weight * vote.vote
+                sums[1 if vote.vouched else 3] += times * vote.weight
+                sums[4 + against] += times * (vote.vouched and vote.weight > 0)
+                sums[6 + against] += times * vote.counted
+        self.cast[name] = current
 
     def judge(self, policy: Row) -> str:
-        """The verdict by a policy, which is not yet that of the tally; sigma and tenths are."""
+        """Update `sigma` and `tenths`, and return the verdict under a policy without storing it."""
         vouched, vouched_abs, others, others_abs, pro, con, all_pro, all_con = self.sums
         if others_abs * _UNIT > policy["cap_e6"] * vouched_abs:
             cut = abs(others) * policy["cap_e6"] * vouched_abs // (_UNIT * others_abs)
@@ -626,57 +629,57 @@ class _Tally:
 
 
 class _Rules:
-    """What follows from the events of the votes log: keys, weights, verdicts, settling, evidence."""
+    """The state that the events of the votes log produce: keys, weights, verdicts and evidence."""
 
     def __init__(self, genesis: Row, ts: int) -> None:
         self.admin, self.policy, self.latest = genesis["key"], genesis["policy"], ts
-        self.owners, self.ended = {genesis["key"]: ""}, dict[str, str]()  # an admin key is of no agent
+        self.owners, self.ended = {genesis["key"]: ""}, dict[str, str]()  # an admin key has no agent
         self.agents, self.tallies = dict[str, _Agent](), dict[tuple[str, str], _Tally]()
-        self.ids, self.names = {_packed(genesis["id"])}, set[str]()
+        self.ids, self.names = {_pack_id(genesis["id"])}, set[str]()
         self.waiting = list[tuple[int, str, str]]()
 
-    def fault(self, kind: str, event: Row) -> tuple[str, str] | None:
-        """The code and the text of what forbids an event at this place, were it signed."""
+    def find_fault(self, kind: str, event: Row) -> tuple[str, str] | None:
+        """Return the finding code and message if an event is not allowed here. Signatures are checked separately."""
         seen = len(self.ids)
-        self.ids.add(_packed(event["id"]))
+        self.ids.add(_pack_id(event["id"]))
         if len(self.ids) == seen:
-            return "EVENT_TWICE", f"the event {event['id']} is in the log already"
+            return "EVENT_TWICE", f"the event {event['id']} is already in the log"
         new = {"agent": "key", "key": "key", "admin": "new"}.get(kind, "")
         if new and event.get("op") != "revoke" and event[new] in self.owners:
-            return "EVENT_TWICE", f"the key {event[new]} was in the log before"
+            return "EVENT_TWICE", f"the key {event[new]} was already used in this log"
         if kind == "agent" and event["admin"] is None and event["trust"] != "untrusted":
-            return "EVENT_SIG", f"trust {event['trust']} without the admin key"
-        wrong = self._wrong_key(kind, event)
+            return "EVENT_SIG", f"the trust level {event['trust']} requires the admin key"
+        wrong = self._find_key_fault(kind, event)
         return ("KEY_NOT_VALID", wrong) if wrong else None
 
-    def _wrong_key(self, kind: str, event: Row) -> str:
+    def _find_key_fault(self, kind: str, event: Row) -> str:
         if kind != "agent" and "agent" in event and event["agent"] not in self.agents:
-            return f"there is no agent {event['agent']}"
+            return f"agent {event['agent']} was not registered at this entry"
         if kind == "vote":
-            return self._not_of(event["key"], event["agent"])
+            return self._check_owner(event["key"], event["agent"])
         if kind == "agent" and event["agent"].lower() in self.names:
-            return f"the agent {event['agent']} is registered already, or one whose name differs by case alone"
+            return f"agent {event['agent']} already exists, ignoring case"
         if kind == "agent":
-            return self._not_admin(event["admin"] or self.admin)
+            return self._check_admin(event["admin"] or self.admin)
         if kind != "key":
-            return self._not_admin(event["key"])
+            return self._check_admin(event["key"])
         if event["op"] == "revoke":
-            return self._not_admin(event["by"]) or self._not_of(event["key"], event["agent"])
+            return self._check_admin(event["by"]) or self._check_owner(event["key"], event["agent"])
         if self.agents[event["agent"]].level == "revoked":
-            return f"the agent {event['agent']} was revoked"
+            return f"agent {event['agent']} was revoked"
         added = event["op"] == "add" and event["by"] == self.admin
-        return "" if added else self._not_of(event["by"], event["agent"])
+        return "" if added else self._check_owner(event["by"], event["agent"])
 
-    def _not_admin(self, key: str) -> str:
-        return "" if key == self.admin else f"{key} is not the admin key in force"
+    def _check_admin(self, key: str) -> str:
+        return "" if key == self.admin else f"{key} was not the admin key at this entry"
 
-    def _not_of(self, key: str, agent: str) -> str:
+    def _check_owner(self, key: str, agent: str) -> str:
         if key not in self.ended and self.owners.get(key) == agent:
             return ""
-        return f"the key {key} is not one of {agent}" + (f": it was {self.ended[key]}" if key in self.ended else "")
+        return f"the key {key} is not valid for {agent}" + (f": it was {self.ended[key]}" if key in self.ended else "")
 
     def apply(self, kind: str, event: Row, ts: int) -> int | None:
-        """Take an event in; of a vote the weight that it has by the rules."""
+        """Apply an event through the method named after its kind. For a vote, return the weight by the rules."""
         self._settle(ts)
         if "agent" in event and kind != "agent" and event["agent"] not in self.agents:
             return None
@@ -703,12 +706,12 @@ class _Rules:
         if level == "revoked":
             self.ended = {**{key: level for key, owner in self.owners.items() if owner == name}, **self.ended}
         if lower:
-            most = agent.weight([0, 0], self.policy) if agent.vouched else 0
+            max_weight = agent.weigh([0, 0], self.policy) if agent.vouched else 0
             for tally in agent.texts:
-                held = tally.held[name]
-                counted = held.counted and level != "revoked"
-                vouched = held.vouched and agent.vouched
-                tally.put(name, _Held(held.vote, min(held.weight, most), vouched, held.own, counted))
+                vote = tally.cast[name]
+                counted = vote.counted and level != "revoked"
+                vouched = vote.vouched and agent.vouched
+                tally.put(name, _Vote(vote.vote, min(vote.weight, max_weight), vouched, vote.own, counted))
                 self._judge(tally, ts)
 
     def _admin(self, event: Row, ts: int) -> None:
@@ -722,15 +725,15 @@ class _Rules:
             self._judge(tally, ts)
 
     def _restored(self, event: Row, ts: int) -> None:
-        """What it says of the log is checked where the log is known."""
+        """Do nothing. `_Votes.add_leaf` checks this event, because it needs the log's root."""
 
     def _vote(self, event: Row, ts: int) -> int:
         name, agent = event["agent"], self.agents[event["agent"]]
-        weight = agent.weight(agent.now(ts // _DAY, self.policy), self.policy)
-        tally = self._tally(event)
-        if name not in tally.held:
+        weight = agent.weigh(agent.decay(ts // _DAY, self.policy), self.policy)
+        tally = self._get_tally(event)
+        if name not in tally.cast:
             agent.texts.append(tally)
-        tally.put(name, _Held(event["vote"], weight, agent.vouched, name == event["author"], counted=True))
+        tally.put(name, _Vote(event["vote"], weight, agent.vouched, name == event["author"], counted=True))
         self._judge(tally, ts)
         return weight
 
@@ -738,14 +741,14 @@ class _Rules:
         place = (event["fact"], event["fact_digest"])
         if event["truth"] == (self.tallies[place].resolved if place in self.tallies else 0):
             return
-        tally = self._tally(event)
+        tally = self._get_tally(event)
         tally.resolved = event["truth"]
-        self._take_back(tally, ts // _DAY)
+        self._reverse_evidence(tally, ts // _DAY)
         if tally.resolved:
             self._judge_voters(tally, tally.resolved, self.policy["resolve"] * _UNIT, ts // _DAY)
         self._judge(tally, ts)
 
-    def _tally(self, event: Row) -> _Tally:
+    def _get_tally(self, event: Row) -> _Tally:
         fact, digest = event["fact"], event["fact_digest"]
         return self.tallies.setdefault((fact, digest), _Tally(fact, digest))
 
@@ -768,30 +771,30 @@ class _Rules:
             if not tally.settled:
                 self._judge_voters(tally, 0, _UNIT, due // _DAY)
             elif tally.settled != decided:
-                self._take_back(tally, due // _DAY)
+                self._reverse_evidence(tally, due // _DAY)
             tally.due, tally.settled = None, decided
 
     def _judge_voters(self, tally: _Tally, truth: int, amount: int, day: int) -> None:
-        """Add to the evidence of all who voted but the author: by what is true, or by what the other vouched say."""
-        for name, held in tally.held.items():
-            others = tally.sums[0] - (held.vote * held.weight if held.vouched else 0)
-            if held.vote and not held.own and (truth or abs(others) > self.policy["judge_e6"]):
-                agreed = held.vote * (truth or others) > 0
+        """Add evidence to every voter except the author, by `truth` or by the other vouched agents' votes."""
+        for name, vote in tally.cast.items():
+            others = tally.sums[0] - (vote.vote * vote.weight if vote.vouched else 0)
+            if vote.vote and not vote.own and (truth or abs(others) > self.policy["judge_e6"]):
+                agreed = vote.vote * (truth or others) > 0
                 self.agents[name].gain(agreed, amount, day, self.policy)
                 tally.judged[name] = [agreed, amount, day]
 
-    def _take_back(self, tally: _Tally, day: int) -> None:
+    def _reverse_evidence(self, tally: _Tally, day: int) -> None:
         for name, (agreed, amount, since) in tally.judged.items():
-            self.agents[name].gain(bool(agreed), -_faded(amount, day - since, self.policy), day, self.policy)
+            self.agents[name].gain(bool(agreed), -_fade(amount, day - since, self.policy), day, self.policy)
         tally.judged.clear()
 
-    def tell(self, report: Report) -> None:
-        """What everything came to."""
+    def report_verdicts(self, report: Report) -> None:
+        """Add the final verdicts and the agents' evidence to the report."""
         linear = self.policy["rule"] == "linear"
-        for place in sorted(self.tallies):
-            tally = self.tallies[place]
-            said = {1: "verified (resolved)", -1: "disputed (resolved)"}.get(tally.resolved, tally.verdict)
-            row: Row = {"fact": tally.fact, "digest": tally.digest, "verdict": said, "by_votes": tally.verdict}
+        for key in sorted(self.tallies):
+            tally = self.tallies[key]
+            verdict = {1: "verified (resolved)", -1: "disputed (resolved)"}.get(tally.resolved, tally.verdict)
+            row: Row = {"fact": tally.fact, "digest": tally.digest, "verdict": verdict, "by_votes": tally.verdict}
             row |= {"sigma_e6": tally.sigma, "tenths": tally.tenths if linear else None, "resolved": tally.resolved}
             report.verdicts.append(row)
         for name, agent in sorted(self.agents.items()):
@@ -799,23 +802,23 @@ class _Rules:
             report.agents.append({"agent": name, "level": agent.level, **evidence})
 
 
-def _node(left: bytes, right: bytes) -> bytes:
+def _hash_node(left: bytes, right: bytes) -> bytes:
     return hashlib.sha256(b"\1" + left + right).digest()
 
 
 def _climb(hashed: bytes, index: int, size: int, proof: list[bytes]) -> bytes | None:
-    """The root that an inclusion proof (RFC 9162) leads to, None for a proof of the wrong length."""
-    forks = (index ^ (size - 1)).bit_length()  # below this level, siblings are on both sides; above, on the left
+    """Return the root that an inclusion proof (RFC 9162) leads to, or None if it has the wrong length."""
+    forks = (index ^ (size - 1)).bit_length()  # from this level up, all siblings are on the left
     if index >= size or len(proof) != forks + f"{index >> forks:b}".count("1"):
         return None
     for level, sibling in enumerate(proof):
         on_left = level >= forks or index >> level & 1
-        hashed = _node(sibling, hashed) if on_left else _node(hashed, sibling)
+        hashed = _hash_node(sibling, hashed) if on_left else _hash_node(hashed, sibling)
     return hashed
 
 
 class _Transactions:
-    """What a log of changes of facts has of its own: batches."""
+    """The checks that are specific to the transactions log: its batches."""
 
     name, opening = "transactions", b'{"actor":'
 
@@ -831,24 +834,24 @@ class _Transactions:
         self.keys = [(0, key)] if key else []
         return key[0] if key else ""
 
-    def take(self, leaf: Leaf | None, line: bytes, log: _Log, report: Report) -> None:
+    def add_leaf(self, leaf: Leaf | None, line: bytes, log: _Log, report: Report) -> None:
         batch, idx = (leaf[0], leaf[2]) if leaf else ((log.next + 1, 0), log.next)
         follows = batch == self.batch or batch[0] == idx == sum(self.batch)
-        report.fail("GAP", idx, "a torn batch", unless=follows or idx != log.next or not leaf)
+        report.fail("GAP", idx, "a batch is incomplete", unless=follows or idx != log.next or not leaf)
         self.batch = batch
 
     def finish(self, log: _Log, report: Report) -> None:
-        report.fail("GAP", log.next, "the last batch is torn", unless=sum(self.batch) == log.next)
+        report.fail("GAP", log.next, "the last batch is incomplete", unless=sum(self.batch) == log.next)
         report.say(f"{log.size} leaves: form, links, order")
 
 
 class _Votes:
-    """What the votes log has of its own: signed events, and rules that say what follows from them."""
+    """The checks that are specific to the votes log: its signed events and its rules."""
 
     name, opening = "votes", b'{"event":'
 
-    def __init__(self, given: _Given, signatures: _Signatures | None) -> None:
-        self.given, self.signatures, self.keys, self.votes = given, signatures, list[tuple[int, Key]](), 0
+    def __init__(self, options: _Options, signatures: _Signatures | None) -> None:
+        self.options, self.signatures, self.keys, self.votes = options, signatures, list[tuple[int, Key]](), 0
         self.rules: _Rules | None = None
 
     def parse(self, line: bytes) -> tuple[Place, Any] | None:
@@ -858,28 +861,28 @@ class _Votes:
     def begin(self, leaf: Row, hashed: bytes, report: Report) -> str:
         if leaf["kind"] != "genesis":
             return ""
-        event, genesis = leaf["event"], self.given.trust.genesis
-        self.keys, self.rules = [(0, parse_vkey(event["vkey"]))], _Rules(event, _micros(leaf["ts"]))
+        event, genesis = leaf["event"], self.options.trust.genesis
+        self.keys, self.rules = [(0, parse_vkey(event["vkey"]))], _Rules(event, _to_micros(leaf["ts"]))
         origin: str = event["log"]
         named = re.fullmatch("cortex/votes/[^/]+/[^/]+", origin) and self.keys[0][1][0] == origin
         report.fail("ORIGIN", 0, "the genesis does not name a votes log and its key", unless=named)
         trusted = not genesis or hashed.hex() in genesis
-        report.fail("ORIGIN", 0, "this is not the genesis that is trusted", unless=trusted)
+        report.fail("ORIGIN", 0, "the genesis differs from the trusted one", unless=trusted)
         return origin
 
-    def take(self, leaf: Row | None, line: bytes, log: _Log, report: Report) -> None:
+    def add_leaf(self, leaf: Row | None, line: bytes, log: _Log, report: Report) -> None:
         if leaf is None:
             return
         kind, event, idx = leaf["kind"], leaf["event"], leaf["idx"]
         _check_signed(line, leaf, self.signatures, report)
         if self.rules is None or kind == "genesis":
             return
-        ts, fault = _micros(leaf["ts"]), self.rules.fault(kind, event)
+        ts, fault = _to_micros(leaf["ts"]), self.rules.find_fault(kind, event)
         jumped = ts - self.rules.latest > JUMP_DAYS * _DAY and kind not in ("policy", "restored")
-        report.fail("TIME_ORDER", idx, f"over {JUMP_DAYS} days after the leaf before", unless=not jumped)
+        report.fail("TIME_ORDER", idx, f"over {JUMP_DAYS} days after the previous leaf", unless=not jumped)
         if event["log"] != report.origin:
-            fault = "EVENT_SIG", f"it was signed for another log, {event['log']!a}"
-        # A leaf older than the one before counts with the time of that one. What nobody may have signed has no effect.
+            fault = "EVENT_SIG", f"the event was signed for another log, {event['log']!a}"
+        # A leaf older than the previous one is applied at the previous one's time. An invalid event has no effect.
         self.rules.latest = max(ts, self.rules.latest)
         weight = None
         if not fault and not jumped:
@@ -887,130 +890,132 @@ class _Votes:
         if fault:
             report.fail(fault[0], idx, fault[1])
         elif kind == "vote" and not jumped:
-            told = f"the weight is {leaf['weight_e6']}, by the rules it is {weight}"
-            report.fail("WEIGHT_POLICY", idx, told, unless=weight == leaf["weight_e6"])
+            message = f"the vote's weight is {leaf['weight_e6']}, but the rules give {weight}"
+            report.fail("WEIGHT_POLICY", idx, message, unless=weight == leaf["weight_e6"])
         if kind == "restored":
             key, same = parse_vkey(event["vkey"]), (event["size"], event["root"]) == (log.size, log.root.hex())
-            report.fail("HISTORY_REWRITTEN", idx, "the log before it is not the one that was restored", unless=same)
-            report.fail("ORIGIN", idx, "a key of another log", unless=key[0] == report.origin)
-            told = f"entry {idx} says by the admin key: put back from a backup, or signed by another key, from here on"
-            report.notes.append(f"--  {told}")
+            report.fail("HISTORY_REWRITTEN", idx, "the earlier leaves differ from the restored log", unless=same)
+            report.fail("ORIGIN", idx, "the new key belongs to another log", unless=key[0] == report.origin)
+            message = f"entry {idx}: the admin key records a restore from a backup, or a new signing key"
+            report.notes.append(f"--  {message}")
             self.keys.append((log.size + 1, key))
         self.votes += kind == "vote"
 
     def finish(self, log: _Log, report: Report) -> None:
-        checked, pinned = self.signatures, bool(self.given.trust.genesis)
+        checked, pinned = self.signatures, bool(self.options.trust.genesis)
         if checked:
             checked.check()
-        if self.rules and self.given.verdicts:
-            self.rules.tell(report)
-        report.say(f"{log.size} leaves: form, links, order; {_many(self.votes, 'vote')}: keys, weights, settling")
-        told = f"{_many(checked.count, 'signature')} of events" if checked else "signatures of events not checked"
-        report.say(told, "ok" if checked else "--")
+        if self.rules and self.options.verdicts:
+            self.rules.report_verdicts(report)
+        report.say(f"{log.size} leaves: form, links, order; {_pluralize(self.votes, 'vote')}: keys, weights, settling")
+        line = f"{_pluralize(checked.count, 'signature')} of events" if checked else "signatures of events not checked"
+        report.say(line, "ok" if checked else "--")
         report.say(f"genesis {'trusted' if pinned else 'not pinned'}", "ok" if pinned else "--")
 
 
 class _Log:
-    """What both logs are: lines, links, indexes, times and a tree. The hashes of the leaves `held` are kept."""
+    """The checks that both logs share: lines, links, indexes, times and the tree. Saves the hashes of some leaves."""
 
     def __init__(
-        self, wanted: Iterable[int], book: _Transactions | _Votes | None = None, held: Iterable[int] = ()
+        self, wanted: Iterable[int], book: _Transactions | _Votes | None = None, saved_indexes: Iterable[int] = ()
     ) -> None:
         self.wanted, self.roots = frozenset([0, *wanted]), {0: hashlib.sha256().digest()}
         self.book, self.range = book or _Transactions(), list[bytes]()
-        self.held, self.hashes = frozenset(held), dict[int, bytes]()
+        self.saved, self.hashes = frozenset(saved_indexes), dict[int, bytes]()
         self.size, self.next, self.prev, self.ts = 0, 0, "", ""
 
     @property
     def root(self) -> bytes:
-        return reduce(lambda right, left: _node(left, right), self.range[::-1])
+        return reduce(lambda right, left: _hash_node(left, right), self.range[::-1])
 
     def append(self, line: bytes, report: Report) -> None:
-        whole = len(line) <= LINE_BYTES_MAX + 1 and line[-1:] == b"\n"
-        report.fail("LEAF_FORM", self.next, "the line is too long or has no end", unless=whole)
-        _need(whole, "the rest was not read")
-        hashed, found = hashlib.sha256(b"\0" + line[:-1]).digest(), self.book.parse(line[:-1])
-        report.fail("LEAF_FORM", self.next, "not a leaf in canonical form", unless=found)
-        (idx, prev, ts), leaf = found or ((self.next, self.prev, self.ts), None)
+        complete = len(line) <= LINE_BYTES_MAX + 1 and line[-1:] == b"\n"
+        report.fail("LEAF_FORM", self.next, "the line is too long or lacks a newline", unless=complete)
+        _require(complete, "the rest was not read")
+        hashed, parsed = hashlib.sha256(b"\0" + line[:-1]).digest(), self.book.parse(line[:-1])
+        report.fail("LEAF_FORM", self.next, "the leaf is not in canonical form", unless=parsed)
+        (idx, prev, ts), leaf = parsed or ((self.next, self.prev, self.ts), None)
         if leaf and self.size == 0 and (origin := self.book.begin(leaf, hashed, report)):
             report.origin, self.prev = origin, hashlib.sha256(origin.encode()).hexdigest()
         linked = prev == self.prev
-        report.fail("CHAIN_LINK", idx, "prev is not the hash of the leaf before, or of the origin", unless=linked)
-        report.fail("GAP", self.next, f"leaf {idx} stands where leaf {self.next} should", unless=idx == self.next)
-        report.fail("TIME_ORDER", idx, f"{ts} is earlier than the leaf before", unless=ts >= self.ts)
-        self.book.take(leaf, line[:-1], self, report)
-        if self.size in self.held:
+        report.fail("CHAIN_LINK", idx, "prev is not the hash of the previous leaf or the origin", unless=linked)
+        report.fail("GAP", self.next, f"expected leaf {self.next}, found leaf {idx}", unless=idx == self.next)
+        report.fail("TIME_ORDER", idx, f"{ts} is earlier than the previous leaf", unless=ts >= self.ts)
+        self.book.add_leaf(leaf, line[:-1], self, report)
+        if self.size in self.saved:
             self.hashes[self.size] = hashed
         self.next, self.ts, self.prev, size = idx + 1, ts, hashed.hex(), self.size
         while size & 1:
-            hashed, size = _node(self.range.pop(), hashed), size >> 1
+            hashed, size = _hash_node(self.range.pop(), hashed), size >> 1
         self.range.append(hashed)
         self.size = report.leaves = self.size + 1
         if self.size in self.wanted:
             self.roots[self.size] = self.root
 
 
-class _Given(NamedTuple):
-    """What the caller kept outside the bundle, and asks for."""
+class _Options(NamedTuple):
+    """The caller's options, and the evidence from outside the bundle."""
 
     trust: _Trust
     notes: list[Note]
-    seen: list[Note]  # by witnesses, of any log
+    seen: list[Note]  # from witnesses' files, which may cover any log
     receipts: dict[str, _Receipt]
     jobs: int
     signatures: bool
     verdicts: bool
 
-    def known(self, own: list[tuple[int, Key]], origin: str) -> Callable[[int], list[Key]]:
-        """The keys that may sign a checkpoint of a size: the trusted ones, else the one that the log names there."""
+    def make_key_lookup(self, own: list[tuple[int, Key]], origin: str) -> Callable[[int], list[Key]]:
+        """Return a function from a checkpoint's size to its valid keys: the trusted ones, or else the log's own."""
         trusted = [key for key in self.trust.keys if key[0] == origin]
         return lambda size: trusted if self.trust.keys else [key for start, key in own if start <= size][-1:]
 
 
-def _own_notes(given: _Given, report: Report) -> _Given:
-    """What witnesses have seen of this log is remembered as checkpoints are; what they hold of others is not."""
-    mine = [note for note in given.seen if report.origin in ("", note.origin)]
-    others = len(given.seen) - len(mine)
+def _merge_witness_notes(options: _Options, report: Report) -> _Options:
+    """Treat the witnesses' checkpoints of this log as saved checkpoints, and skip those of other logs."""
+    mine = [note for note in options.seen if report.origin in ("", note.origin)]
+    others = len(options.seen) - len(mine)
     if others:
-        report.say(f"{_many(others, 'checkpoint')} of other logs, which witnesses hold, passed over", "--")
-    return given._replace(notes=[*given.notes, *mine], seen=[])
+        report.say(f"skipped the witnesses' {_pluralize(others, 'checkpoint')} of other logs", "--")
+    return options._replace(notes=[*options.notes, *mine], seen=[])
 
 
-def _hold(note: Note, keys: list[Key], roots: dict[int, bytes], report: Report, *, remembered: bool) -> bool:
-    """Hold a checkpoint against the root of its size; whether it is signed, and every signature by a key is good."""
-    where, good = note.size, [fine for _, fine in _signed_by(note, keys)]
-    told = f"checkpoint covers {where} leaves, the export ends at {report.leaves}: an older export, or shortened"
+def _check_note(note: Note, keys: list[Key], roots: dict[int, bytes], report: Report, *, remembered: bool) -> bool:
+    """Compare a checkpoint with the root at its size. Return whether it is signed and has no bad signature."""
+    where, good = note.size, [fine for _, fine in _verify_signatures(note, keys)]
+    message = f"checkpoint covers {where} leaves, but the export ends at {report.leaves}: it is older, or truncated"
     if report.origin not in ("", note.origin):
-        report.fail("ORIGIN", where, "a checkpoint of another log")
+        report.fail("ORIGIN", where, "the checkpoint belongs to another log")
     elif not all(good) or not (good or remembered):
-        report.fail("CHECKPOINT_SIG", where, "a bad signature" if good else "no signature by a known key")
+        report.fail("CHECKPOINT_SIG", where, "invalid signature" if good else "no signature by a known key")
     elif where not in roots and remembered:
-        report.fail("ROLLBACK", where, f"the remembered {told}")
+        report.fail("ROLLBACK", where, f"the saved {message}")
     elif where not in roots:
-        report.fail("TRUNCATED", where, told)
+        report.fail("TRUNCATED", where, message)
     elif roots[where] != note.root:
-        report.fail("HISTORY_REWRITTEN", where, "the checkpoint has another root than the leaves")
+        report.fail("HISTORY_REWRITTEN", where, "the leaves do not match the checkpoint's root")
     return bool(good) and all(good)
 
 
-def _vouch(own: list[Note], given: _Given, roots: dict[int, bytes], keys: Keys, report: Report) -> None:
-    """Hold the bundle's own checkpoints and the remembered ones against the roots of the log."""
-    known, trust, seen = given.known(keys, report.origin), given.trust, dict[int, bytes]()
+def _check_checkpoints(own: list[Note], options: _Options, roots: dict[int, bytes], keys: Keys, report: Report) -> None:
+    """Compare the bundle's own checkpoints and the saved ones with the roots of the log."""
+    known, trust, seen = options.make_key_lookup(keys, report.origin), options.trust, dict[int, bytes]()
     if trust.keys and report.origin and not known(0):
-        report.fail("ORIGIN", "-", "this is no log that is trusted")
+        report.fail("ORIGIN", "-", "this log is not in the trust file")
         return
     before = len(report.findings)
-    for at, note in enumerate([*own, *given.notes]):
-        signed = _hold(note, known(note.size), roots, report, remembered=at >= len(own))
+    for at, note in enumerate([*own, *options.notes]):
+        signed = _check_note(note, known(note.size), roots, report, remembered=at >= len(own))
         if signed and seen.setdefault(note.size, note.root) != note.root:
             report.fail("SPLIT_VIEW", note.size, "two signed checkpoints of this size have different roots")
-    signed_badly = any(found["code"] in ("CHECKPOINT_SIG", "ORIGIN") for found in report.findings[before:])
+    signed_badly = any(finding["code"] in ("CHECKPOINT_SIG", "ORIGIN") for finding in report.findings[before:])
     if own and trust.keys and not signed_badly:
-        trust.agree(own[-1], known(own[-1].size), report)
+        trust.check_quorum(own[-1], known(own[-1].size), report)
 
 
-def _book(document: dict[str, Any], given: _Given, signatures: _Signatures, report: Report) -> _Transactions | _Votes:
-    """What reads the leaves of a bundle; they show of which log it is, and JSON says it too."""
+def _choose_checker(
+    document: Row, options: _Options, signatures: _Signatures, report: Report
+) -> _Transactions | _Votes:
+    """Return the checker for a bundle's kind of log, which its first leaf shows and a JSON bundle also states."""
     leaves = iter(document["leaves"])
     first = list(itertools.islice(leaves, 1))
     document["leaves"] = itertools.chain(first, leaves)
@@ -1018,39 +1023,39 @@ def _book(document: dict[str, Any], given: _Given, signatures: _Signatures, repo
     shown = shown if isinstance(shown, bytes) else shown.encode("utf-8", "surrogatepass")
     openings = [book.name for book in (_Transactions, _Votes) if shown.startswith(book.opening)]
     name = document["log"] if "format" in document else (openings or ["transactions"])[0]
-    _need(name in ("transactions", "votes"), f"a bundle of another log than those of Cortex: {ascii(name)[:80]}")
-    report.fail("REFUSED", "-", f"a log of {name} with leaves of another", unless=not openings or name in openings)
-    return _Votes(given, signatures if given.signatures else None) if name == "votes" else _Transactions()
+    _require(name in ("transactions", "votes"), f"unknown kind of log: {ascii(name)[:80]}")
+    report.fail("REFUSED", "-", f"a {name} bundle has leaves of another log", unless=not openings or name in openings)
+    return _Votes(options, signatures if options.signatures else None) if name == "votes" else _Transactions()
 
 
-def _check_log(document: dict[str, Any], given: _Given, report: Report) -> None:
-    notes, signatures = _parse_notes(document["checkpoints"], report), _Signatures(given.jobs, report)
-    book = _book(document, given, signatures, report)
-    held = (receipt.idx for receipt in given.receipts.values())
-    log = _Log((note.size for note in [*notes, *given.notes, *given.seen]), book, held)
+def _check_log(document: dict[str, Any], options: _Options, report: Report) -> None:
+    notes, signatures = _parse_notes(document["checkpoints"], report), _Signatures(options.jobs, report)
+    book = _choose_checker(document, options, signatures, report)
+    receipt_indexes = (receipt.idx for receipt in options.receipts.values())
+    log = _Log((note.size for note in [*notes, *options.notes, *options.seen]), book, receipt_indexes)
     with signatures.pool:
         for line in document["leaves"]:
             log.append(line if isinstance(line, bytes) else f"{line}\n".encode("utf-8", "surrogatepass"), report)
         book.finish(log, report)
-    given = _own_notes(given, report)
-    _vouch(notes, given, log.roots, book.keys, report)
-    _check_receipts(log, given, report)
-    covered, trusted = max((note.size for note in [*notes, *given.notes]), default=0), given.trust.keys
+    options = _merge_witness_notes(options, report)
+    _check_checkpoints(notes, options, log.roots, book.keys, report)
+    _check_receipts(log, options, report)
+    covered, trusted = max((note.size for note in [*notes, *options.notes]), default=0), options.trust.keys
     report.fail("CHECKPOINT_SIG", "-", "no checkpoint: nothing is signed by a trusted key", unless=notes or not trusted)
     if trusted and covered < log.size:
         report.fail("UNSIGNED", covered, f"no checkpoint covers the last {log.size - covered} of {log.size} leaves")
-    _need(log.size, "the log is empty")
+    _require(log.size, "the log is empty")
     own = "the key in leaf 0" if len(book.keys) < 2 else "the keys that leaves name"
-    signed = f"{_many(len(notes), 'checkpoint')}, signed by {'trusted keys' if trusted else own}"
+    signed = f"{_pluralize(len(notes), 'checkpoint')}, signed by {'trusted keys' if trusted else own}"
     report.say(signed if notes else "no checkpoint", "ok" if notes else "--")
-    kept = _many(len(given.notes), "checkpoint")
-    kept += f", {_many(len(given.receipts), 'receipt')}" * bool(given.receipts)
-    report.say(f"outside memory: {kept}", "ok" if given.notes or given.receipts else "--")
+    evidence = _pluralize(len(options.notes), "checkpoint")
+    evidence += f", {_pluralize(len(options.receipts), 'receipt')}" * bool(options.receipts)
+    report.say(f"outside evidence: {evidence}", "ok" if options.notes or options.receipts else "--")
     report.say(f"leaves under a checkpoint: {covered} of {log.size}", "ok" if log.size == covered else "--")
 
 
 class _Receipt(NamedTuple):
-    """Where the log put a vote, as its agent was told, and where its lines begin in files."""
+    """The entry that a receipt claims for a vote, and the file offsets of the receipt's lines."""
 
     origin: str
     idx: int
@@ -1059,39 +1064,39 @@ class _Receipt(NamedTuple):
 
 
 def _parse_receipt(line: bytes) -> tuple[Row, Row]:
-    """A line of an agent's receipts and the leaf in it; ValueError for what is none."""
+    """Parse a line of a receipt file into the receipt and its leaf. Raises ValueError if it is invalid."""
     try:
-        given = json.loads(line.decode())
-        leaf = parse_vote_leaf(given["leaf"].encode())
-        same = leaf and (leaf["kind"], leaf["event"], leaf["sigs"]) == ("vote", given["ballot"], [given["sig"]])
-        texts = [given[name] for name in ("promise", "proof")]
+        fields = json.loads(line.decode())
+        leaf = parse_vote_leaf(fields["leaf"].encode())
+        same = leaf and (leaf["kind"], leaf["event"], leaf["sigs"]) == ("vote", fields["ballot"], [fields["sig"]])
+        texts = [fields[name] for name in ("promise", "proof")]
     except _ERRORS:
         leaf, same, texts = None, False, []
-    whole = leaf and same and leaf["idx"] == given["idx"] and all(isinstance(text, (str, type(None))) for text in texts)
-    if not leaf or not whole:
+    valid = leaf and same and leaf["idx"] == fields["idx"] and all(isinstance(t, (str, type(None))) for t in texts)
+    if not leaf or not valid:
         raise ValueError("not a receipt")
-    return given, leaf
+    return fields, leaf
 
 
 def _read_receipts(path: Path) -> Iterator[tuple[str, _Receipt]]:
-    """The receipts of a file by the ids of the ballots. What a crash left of a last line is passed over."""
-    with _stream(path) as stream:
+    """Yield a file's receipts with their ballot ids. A partial last line left by a crash is skipped."""
+    with _open_file(path) as stream:
         for number in itertools.count(1):
-            place, line = stream.tell(), stream.readline(RECEIPT_BYTES_MAX + 1)
+            offset, line = stream.tell(), stream.readline(RECEIPT_BYTES_MAX + 1)
             if not line:
                 return
             try:
-                given, leaf = _parse_receipt(line)
+                fields, leaf = _parse_receipt(line)
             except ValueError:
                 torn = not line.endswith(b"\n") and len(line) <= RECEIPT_BYTES_MAX
-                _need(torn, f"{path}: no receipt in line {number}")
+                _require(torn, f"{path}: invalid receipt in line {number}")
                 return
-            hashed = hashlib.sha256(b"\0" + given["leaf"].encode()).digest()
-            yield leaf["event"]["id"], _Receipt(leaf["event"]["log"], leaf["idx"], hashed, [(path, place)])
+            hashed = hashlib.sha256(b"\0" + fields["leaf"].encode()).digest()
+            yield leaf["event"]["id"], _Receipt(leaf["event"]["log"], leaf["idx"], hashed, [(path, offset)])
 
 
-def _gather(paths: Iterable[Path]) -> dict[str, _Receipt]:
-    """Later lines add to earlier ones; one that puts a ballot elsewhere (handed in again) takes their place."""
+def _merge_receipts(paths: Iterable[Path]) -> dict[str, _Receipt]:
+    """Merge receipts by ballot id. A line with another entry, from a resubmission, replaces the earlier lines."""
     known: dict[str, _Receipt] = {}
     for path in paths:
         for ballot, receipt in _read_receipts(path):
@@ -1100,63 +1105,63 @@ def _gather(paths: Iterable[Path]) -> dict[str, _Receipt]:
                 before.lines.extend(receipt.lines)
             else:
                 known[ballot] = receipt
-            _need(len(known) <= RECEIPTS_MAX, f"over {RECEIPTS_MAX} receipts")
+            _require(len(known) <= RECEIPTS_MAX, f"over {RECEIPTS_MAX} receipts")
     return known
 
 
-def _evidence(receipt: _Receipt, keys: list[Key]) -> str:
-    """What of a receipt a key of the log signed: `proof`, else `promise`, else nothing."""
+def _find_signed_evidence(receipt: _Receipt, keys: list[Key]) -> str:
+    """Return the strongest part of a receipt that a key of the log signed: "proof", "promise" or ""."""
     signed = set()
-    for path, place in receipt.lines:
-        with _stream(path) as stream:
-            stream.seek(place)
-            given, _ = _parse_receipt(stream.readline(RECEIPT_BYTES_MAX + 1))
-        for name, holds in (("proof", _proves), ("promise", _promises)):
+    for path, offset in receipt.lines:
+        with _open_file(path) as stream:
+            stream.seek(offset)
+            fields, _ = _parse_receipt(stream.readline(RECEIPT_BYTES_MAX + 1))
+        for name, is_valid in (("proof", _is_valid_proof), ("promise", _is_valid_promise)):
             try:
-                if given[name] is not None and holds(given[name], receipt, keys):
+                if fields[name] is not None and is_valid(fields[name], receipt, keys):
                     signed.add(name)
             except ValueError:
                 continue
     return next((name for name in ("proof", "promise") if name in signed), "")
 
 
-def _promises(text: str, receipt: _Receipt, keys: list[Key]) -> bool:
+def _is_valid_promise(text: str, receipt: _Receipt, keys: list[Key]) -> bool:
     note = parse_note(text, _PROMISE)
     same = (note.origin, note.size, note.root) == receipt[:3]
-    return same and any(good for _, good in _signed_by(note, keys))
+    return same and any(good for _, good in _verify_signatures(note, keys))
 
 
-def _proves(text: str, receipt: _Receipt, keys: list[Key]) -> bool:
+def _is_valid_proof(text: str, receipt: _Receipt, keys: list[Key]) -> bool:
     index, path, note = _parse_proof(text)
     same = (index, note.origin) == (receipt.idx, receipt.origin)
-    led = same and _climb(receipt.hashed, index, note.size, path) == note.root
-    return led and any(good for _, good in _signed_by(note, keys))
+    matches = same and _climb(receipt.hashed, index, note.size, path) == note.root
+    return matches and any(good for _, good in _verify_signatures(note, keys))
 
 
-def _check_receipts(log: _Log, given: _Given, report: Report) -> None:
-    """Hold what agents were promised and given proofs of against the leaves."""
+def _check_receipts(log: _Log, options: _Options, report: Report) -> None:
+    """Compare the promises and proofs in agents' receipts with the leaves."""
     own = {key: None for _, key in log.book.keys}
-    keys = [key for key in (given.trust.keys or own) if key[0] == report.origin]
-    passed: Counter[tuple[str, str]] = Counter()
-    for receipt in given.receipts.values():
+    keys = [key for key in (options.trust.keys or own) if key[0] == report.origin]
+    skipped: Counter[tuple[str, str]] = Counter()
+    for receipt in options.receipts.values():
         if receipt.origin != report.origin:
-            passed["receipt", "of another log"] += 1
+            skipped["receipt", "of another log"] += 1
         elif log.hashes.get(receipt.idx) != receipt.hashed:
-            signed, told = _evidence(receipt, keys), "the log has another leaf than the vote"
-            told = told if receipt.idx < log.size else f"the log has {log.size} leaves, without the vote"
+            signed, message = _find_signed_evidence(receipt, keys), "the log has a different leaf than the vote"
+            message = message if receipt.idx < log.size else f"the log has {log.size} leaves, without the vote"
             if signed == "proof":
-                report.fail("RECEIPT_MISSING", receipt.idx, f"{told} that a signed checkpoint covers")
+                report.fail("RECEIPT_MISSING", receipt.idx, f"{message} that a signed checkpoint covers")
             elif signed and receipt.idx < log.size:
-                report.fail("PROMISE_BROKEN", receipt.idx, f"{told} that was promised there")
+                report.fail("PROMISE_BROKEN", receipt.idx, f"{message} that was promised there")
             else:
                 beyond = ("promise", "beyond the end of the log")
-                passed[beyond if signed else ("receipt", "that no key of this log vouches for")] += 1
-    for (word, which), count in passed.items():
-        report.say(f"{_many(count, word)} {which}", "--")
+                skipped[beyond if signed else ("receipt", "that no key of this log signed")] += 1
+    for (word, which), count in skipped.items():
+        report.say(f"{_pluralize(count, word)} {which}", "--")
 
 
 def _parse_proof(text: str) -> tuple[int, list[bytes], Note]:
-    """The index, the way and the checkpoint of a tlog-proof (C2SP); ValueError if it is malformed."""
+    """Parse a tlog-proof (C2SP) into its index, path and checkpoint. Raises ValueError if it is malformed."""
     matched = re.fullmatch(_PROOF, text)
     if matched is None:
         raise ValueError("not a proof in canonical form")
@@ -1164,143 +1169,144 @@ def _parse_proof(text: str) -> tuple[int, list[bytes], Note]:
     return int(matched[2]), [_unbase64(part) for part in matched[3].split()], note
 
 
-def _disclosed_fact(leaf: Leaf, disclosure: Any, report: Report) -> dict[str, Any]:
-    """The fields of a fact, which have to give the digest of the leaf."""
-    given = _members(disclosure, ["salt", "fields"], report)
-    fields = _members(given["fields"], DISCLOSED, report)
+def _check_disclosed_fact(leaf: Leaf, disclosure: Any, report: Report) -> dict[str, Any]:
+    """Return the disclosed fields of a fact, and check them against the leaf's digest."""
+    parts = _read_object(disclosure, ["salt", "fields"], report)
+    fields = _read_object(parts["fields"], DISCLOSED, report)
     texts = [None if fields[name] is None else fields[name].encode() for name in DISCLOSED]
     bound = b"".join(b"\xff" * 8 if text is None else len(text).to_bytes(8, "big") + text for text in texts)
-    digest = hmac.new(bytes.fromhex(given["salt"]), b"cortex-fact/v1\n" + bound, "sha256").hexdigest()
-    meant = leaf[1] == f'"{digest}"'
-    report.fail("FACT_CHANGED", leaf[2], "the disclosed text has not the digest of the leaf", unless=meant)
+    digest = hmac.new(bytes.fromhex(parts["salt"]), b"cortex-fact/v1\n" + bound, "sha256").hexdigest()
+    matches = leaf[1] == f'"{digest}"'
+    report.fail("FACT_CHANGED", leaf[2], "the disclosed text does not match the leaf's digest", unless=matches)
     return fields
 
 
-def _disclosed_event(leaf: Row, disclosure: Any, report: Report) -> dict[str, Any]:
-    """What the event of a votes leaf says, and the reason, which has to give the digest in it."""
+def _check_disclosed_event(leaf: Row, disclosure: Any, report: Report) -> dict[str, Any]:
+    """Return the fields of a votes leaf's event, and check any disclosed reason against its digest."""
     event = leaf["event"]
     names = ("agent", "vote", "truth", "trust", "op", "fact", "fact_digest", "author", "at")
     fields = {"kind": leaf["kind"], **{name: event[name] for name in names if name in event}}
     if leaf["kind"] == "vote":
         fields["weight_e6"] = leaf["weight_e6"]
     if disclosure is not None:
-        given = _members(disclosure, ["salt", "fields"], report)
-        reason = _members(given["fields"], ["reason"], report)["reason"]
-        digest = hmac.new(bytes.fromhex(given["salt"]), b"cortex-reason/v1\n" + reason.encode(), "sha256").hexdigest()
-        meant = event.get("reason_digest") == digest
-        report.fail("REASON_CHANGED", leaf["idx"], "the disclosed reason has not the digest of the leaf", unless=meant)
+        parts = _read_object(disclosure, ["salt", "fields"], report)
+        reason = _read_object(parts["fields"], ["reason"], report)["reason"]
+        digest = hmac.new(bytes.fromhex(parts["salt"]), b"cortex-reason/v1\n" + reason.encode(), "sha256").hexdigest()
+        matches = event.get("reason_digest") == digest
+        report.fail("REASON_CHANGED", leaf["idx"], "the disclosed reason does not match its digest", unless=matches)
         fields["reason"] = reason
     return fields
 
 
 def _check_event(line: bytes, leaf: Row, origin: str, checked: bool, report: Report) -> None:
-    """The signatures of an event alone; what they are worth depends on the whole log."""
+    """Check the signatures of a single event. Whether its keys were valid depends on the whole log."""
     signatures = _Signatures(1, report)
     _check_signed(line, leaf, signatures if checked else None, report)
     signatures.check()
-    other = f"it was signed for another log, {leaf['event']['log']!a}"
+    other = f"the event was signed for another log, {leaf['event']['log']!a}"
     report.fail("EVENT_SIG", leaf["idx"], other, unless=leaf["event"]["log"] == origin)
     report.say(f"its signatures: {'good' if checked else 'not checked'}", "ok" if checked else "--")
-    report.say("whether its keys had the right to sign is not shown by a proof alone", "--")
+    report.say("a proof alone does not show whether the event's keys were allowed to sign", "--")
 
 
-def _check_proof(document: dict[str, Any], given: _Given, report: Report) -> None:
+def _check_proof(document: dict[str, Any], options: _Options, report: Report) -> None:
     line, disclosure = document["leaf"].encode("utf-8", "surrogatepass"), document["disclosure"]
     vote = parse_vote_leaf(line) if line.startswith(_Votes.opening) else None
     leaf, matched = parse_leaf(line), re.fullmatch(_PROOF, document["proof"])
     if (leaf is None and vote is None) or matched is None:
         report.fail("PROOF" if leaf or vote else "LEAF_FORM", "-", "not in canonical form")
-        raise ValueError("the rest was not looked at")
+        raise ValueError("the rest was not checked")
     index, path, note = _parse_proof(document["proof"])
     idx: int = leaf[2] if leaf else vote["idx"] if vote else 0
     report.origin, report.leaves = note.origin, 1
-    led = index == idx and _climb(hashlib.sha256(b"\0" + line).digest(), index, note.size, path) == note.root
-    report.fail("PROOF", idx, "it does not lead from the leaf to the root of the checkpoint", unless=led)
-    told = json.loads(line.decode()) if leaf else {}
-    joins = {"fact": "subject", "fact_digest": "digest", "author": "actor"}.items()  # as ballots say, to join proofs
-    fields = {name: told[member] for name, member in joins} if told.get("kind") in ("fact", "revise") else {}
+    matches = index == idx and _climb(hashlib.sha256(b"\0" + line).digest(), index, note.size, path) == note.root
+    report.fail("PROOF", idx, "the proof does not lead from the leaf to the checkpoint's root", unless=matches)
+    entry = json.loads(line.decode()) if leaf else {}
+    # Use the field names of a ballot, so that the proof of a vote can be matched with the proof of its fact.
+    joins = {"fact": "subject", "fact_digest": "digest", "author": "actor"}.items()
+    fields = {name: entry[member] for name, member in joins} if entry.get("kind") in ("fact", "revise") else {}
     with_text = ""
     if leaf and disclosure is not None:
-        fields.update(_disclosed_fact(leaf, disclosure, report))
-        with_text = ", the text is its"
-    report.say(f"leaf {idx} is under the checkpoint of {note.size}{with_text}")
+        fields.update(_check_disclosed_fact(leaf, disclosure, report))
+        with_text = ", and the text matches it"
+    report.say(f"leaf {idx} is covered by the checkpoint of size {note.size}{with_text}")
     if vote:
-        fields = _disclosed_event(vote, disclosure, report)
-        _check_event(line, vote, note.origin, given.signatures, report)
-    kept = _own_notes(given, report).notes
-    trusted, same = given.trust.keys, [other for other in kept if other[:2] == note[:2]]
-    _vouch([note] if trusted else [], given._replace(notes=same), {note.size: note.root}, [], report)
-    _need(trusted or same, "nothing from outside vouches for the checkpoint: give --trust, or --checkpoint of its size")
-    report.say("the checkpoint is signed by a trusted key" if trusted else "the checkpoint is remembered")
-    if given.receipts:
-        report.say("receipts are held against a log, not against a proof", "--")
+        fields = _check_disclosed_event(vote, disclosure, report)
+        _check_event(line, vote, note.origin, options.signatures, report)
+    saved = _merge_witness_notes(options, report).notes
+    trusted, same = options.trust.keys, [other for other in saved if other[:2] == note[:2]]
+    _check_checkpoints([note] if trusted else [], options._replace(notes=same), {note.size: note.root}, [], report)
+    _require(trusted or same, "cannot authenticate the checkpoint: pass --trust, or a --checkpoint of the same size")
+    report.say("the checkpoint is signed by a trusted key" if trusted else "the checkpoint matches a saved one")
+    if options.receipts:
+        report.say("receipts can be compared only with a log, not with a proof", "--")
     report.disclosed = {} if report.findings else fields
     for name, text in report.disclosed.items():
         shown = json.dumps(text)
         report.say(f"disclosed {name}: {shown[:SHOWN_CHARS_MAX]}{'...' * (len(shown) > SHOWN_CHARS_MAX)}")
 
 
-def _parse_notes(given: Iterable[Any], report: Report) -> list[Note]:
+def _parse_notes(items: Iterable[Any], report: Report) -> list[Note]:
     notes: list[Note] = []
-    for at, item in enumerate(given):
+    for at, item in enumerate(items):
         try:
-            text = item if isinstance(item, str) else _members(_json(item.decode()), ["note"], report)["note"]
+            text = item if isinstance(item, str) else _read_object(_json(item.decode()), ["note"], report)["note"]
             notes.append(parse_note(text))
         except _ERRORS:
             report.fail("CHECKPOINT_SIG", "-", f"checkpoint {at} is not in canonical form")
-        _need(at < CHECKPOINTS_MAX, f"over {CHECKPOINTS_MAX} checkpoints")
+        _require(at < CHECKPOINTS_MAX, f"over {CHECKPOINTS_MAX} checkpoints")
     for before, note in enumerate(notes[1:]):
         grown = note.size > notes[before].size
-        report.fail("CHECKPOINT_SEQ", note.size, "is not larger than the checkpoint before", unless=grown)
+        report.fail("CHECKPOINT_SEQ", note.size, "not larger than the previous checkpoint", unless=grown)
     return notes
 
 
-def _members(pairs: Any, names: list[str], report: Report) -> dict[str, Any]:
-    """The members of an object, each once and no other: a reader may be shown another that nothing vouches for."""
-    _need(isinstance(pairs, tuple) and set(names) <= set(dict(pairs)), f"not a JSON object of {', '.join(names)}")
-    report.fail("REFUSED", "-", f"a member twice, or one beside {', '.join(names)}", unless=len(pairs) == len(names))
+def _read_object(pairs: Any, names: list[str], report: Report) -> dict[str, Any]:
+    """Return a JSON object that has exactly these keys. Extra or duplicate ones could show unverified data."""
+    _require(isinstance(pairs, tuple) and set(names) <= set(dict(pairs)), f"not a JSON object with {', '.join(names)}")
+    report.fail("REFUSED", "-", f"unexpected keys; allowed: {', '.join(names)}", unless=len(pairs) == len(names))
     return dict(pairs)
 
 
-def _stream(path: Path) -> IO[bytes]:
-    """A regular file, opened: a pipe or a device may keep its reader waiting for ever."""
-    _need(stat.S_ISREG(path.stat().st_mode), f"{path} is not a regular file")
+def _open_file(path: Path) -> IO[bytes]:
+    """Open a regular file. Pipes and devices are refused, since reading them could block forever."""
+    _require(stat.S_ISREG(path.stat().st_mode), f"{path} is not a regular file")
     stream = os.fdopen(os.open(path, os.O_RDONLY | getattr(os, "O_NONBLOCK", 0) | getattr(os, "O_BINARY", 0)), "rb")
-    _need(stat.S_ISREG(os.fstat(stream.fileno()).st_mode), f"{path} is not a regular file any more")
+    _require(stat.S_ISREG(os.fstat(stream.fileno()).st_mode), f"{path} is not a regular file any more")
     return stream
 
 
 def _read(path: Path) -> str:
-    with _stream(path) as stream:
+    with _open_file(path) as stream:
         raw = stream.read(FILE_BYTES_MAX + 1)
-    _need(len(raw) <= FILE_BYTES_MAX, f"{path} is over {FILE_BYTES_MAX} bytes (a large log is exported as a directory)")
+    _require(len(raw) <= FILE_BYTES_MAX, f"{path} is over {FILE_BYTES_MAX} bytes (export a large log as a directory)")
     return raw.decode()
 
 
-def _open(path: Path, opened: ExitStack, report: Report) -> dict[str, Any]:
-    """A proof or a bundle; a directory or an archive as a JSON bundle would be."""
+def _open_bundle(path: Path, stack: ExitStack, report: Report) -> dict[str, Any]:
+    """Open a proof or a bundle. A directory or an archive is returned in the form of a JSON bundle."""
     if path.is_dir():
         names = [part.name for part in itertools.islice(path.rglob("*"), FILES_MAX + 1)]
     else:
-        start = (stream := opened.enter_context(_stream(path))).read(4)
+        start = (stream := stack.enter_context(_open_file(path))).read(4)
         if start[:1] == b"{":
             earlier = {"export", "votes"} == set(dict(pairs := _json(_read(path))))
-            _need(not earlier, "an unsigned votes log of CORTEX 4: `cortex vote-ledger verify-external` checks it")
-            return _members(pairs, ["format", *MEMBERS[dict(pairs)["format"]]], report)
-        _need(start == b"PK\3\4", f"{path} begins neither as .zip nor as JSON with {{ (a .csv is for reading only)")
+            _require(not earlier, "an unsigned votes log of CORTEX 4: use `cortex vote-ledger verify-external`")
+            return _read_object(pairs, ["format", *MEMBERS[dict(pairs)["format"]]], report)
+        _require(start == b"PK\3\4", f"{path} is neither a .zip nor a JSON object (a .csv cannot be verified)")
         files, names = (archive := zipfile.ZipFile(stream)).infolist(), archive.namelist()
-        stream.seek(-22, os.SEEK_END)  # where the end record begins if nothing is behind it, not even a comment
+        stream.seek(-22, os.SEEK_END)  # the start of the end record, if no comment or other data follows it
         alone = stream.read(4) == b"PK\5\6" and not archive.comment and 0 in {file.header_offset for file in files}
-        report.fail("REFUSED", "-", "there is something before or behind the archive", unless=alone)
+        report.fail("REFUSED", "-", "the archive has extra data before or after it", unless=alone)
         plain = all(f.compress_type in (0, 8) and f.file_size <= f.compress_size * ZIP_RATIO_MAX + 9999 for f in files)
-        _need(plain, "an archive that expands too far, or of a compression that is not deflate")
+        _require(plain, "the archive expands too much, or uses a compression other than deflate")
     own = re.search("(?im)^(.*/)?(trust|policy|keys)[^/]*/?$", "\n".join(names))
-    report.fail("REFUSED", "-", "the bundle brings its own trust", unless=not own)
-    held = sorted(re.findall(r"(?m)^(?:.*/)?(checkpoints|leaves)\.jsonl$", "\n".join(names)))
-    whole = held == ["checkpoints", "leaves"] and len(names) <= FILES_MAX
-    _need(whole, f"not one leaves.jsonl and one checkpoints.jsonl, or over {FILES_MAX} files")
-    parts = (_stream(path / f"{part}.jsonl") if path.is_dir() else archive.open(f"{part}.jsonl") for part in held)
-    note, leaf = [opened.enter_context(part).readline for part in parts]
+    report.fail("REFUSED", "-", "the bundle includes its own trust file", unless=not own)
+    stems = sorted(re.findall(r"(?m)^(?:.*/)?(checkpoints|leaves)\.jsonl$", "\n".join(names)))
+    complete = stems == ["checkpoints", "leaves"] and len(names) <= FILES_MAX
+    _require(complete, f"expected one leaves.jsonl, one checkpoints.jsonl, and at most {FILES_MAX} files")
+    parts = (_open_file(path / f"{part}.jsonl") if path.is_dir() else archive.open(f"{part}.jsonl") for part in stems)
+    note, leaf = [stack.enter_context(part).readline for part in parts]
     notes, leaves = iter(partial(note, NOTE_LINE_BYTES_MAX), b""), iter(partial(leaf, LINE_BYTES_MAX + 2), b"")
     return {"log": None, "leaves": leaves, "checkpoints": notes}
 
@@ -1319,36 +1325,36 @@ def _read_trust(path: Path) -> _Trust:
 
 
 def _read_checkpoints(paths: list[Path], report: Report) -> tuple[list[Note], list[Note]]:
-    """Notes that were saved, and those in files of witnesses."""
+    """Return the saved checkpoints, and those in witnesses' files."""
     notes, seen = list[Note](), list[Note]()
     for path in paths:
-        with _stream(path) as stream:
+        with _open_file(path) as stream:
             if stream.read(1) != b"{":
                 notes.append(parse_note(_read(path)))
                 continue
             stream.seek(0)
             for number, line in enumerate(iter(partial(stream.readline, NOTE_LINE_BYTES_MAX), b""), 1):
-                if not line.endswith(b"\n") or not line.strip():  # in what has no end, its writer was stopped
+                if not line.endswith(b"\n") or not line.strip():  # an unfinished line is an interrupted write
                     continue
                 try:
-                    seen.append(parse_note(_members(_json(line.decode()), ["note"], report)["note"]))
+                    seen.append(parse_note(_read_object(_json(line.decode()), ["note"], report)["note"]))
                 except _ERRORS:
-                    raise ValueError(f"{path}: no checkpoint in line {number}") from None
-                _need(len(seen) <= CHECKPOINTS_MAX, f"over {CHECKPOINTS_MAX} checkpoints")
+                    raise ValueError(f"{path}: invalid checkpoint in line {number}") from None
+                _require(len(seen) <= CHECKPOINTS_MAX, f"over {CHECKPOINTS_MAX} checkpoints")
     return notes, seen
 
 
 def _read_outside(
     path: Path, trust: Path | None, checkpoints: list[Path], receipts: list[Path], report: Report
 ) -> tuple[_Trust, list[Note], list[Note], dict[str, _Receipt]]:
-    """What was kept outside the bundle, and is outside of it."""
-    for given in filter(None, [trust, *checkpoints, *receipts]):
-        for place in (given.resolve(), given.parent.resolve() / given.name):
+    """Read the trust file, checkpoints and receipts, and refuse any that are inside the bundle."""
+    for file in filter(None, [trust, *checkpoints, *receipts]):
+        for place in (file.resolve(), file.parent.resolve() / file.name):
             outside = path.resolve() not in (place, *place.parents)
-            what = "trust, checkpoints and receipts must come from outside the bundle"
-            report.fail("REFUSED", "-", what, unless=outside)
+            message = "trust, checkpoints and receipts must come from outside the bundle"
+            report.fail("REFUSED", "-", message, unless=outside)
     trusted = _read_trust(trust) if trust else _Trust()
-    return (trusted, *_read_checkpoints(checkpoints, report), _gather(receipts))
+    return (trusted, *_read_checkpoints(checkpoints, report), _merge_receipts(receipts))
 
 
 def verify_path(
@@ -1361,45 +1367,45 @@ def verify_path(
     signatures: bool = True,
     verdicts: bool = False,
 ) -> Report:
-    """Check a bundle or proof against what the caller trusts and remembers. Never raises for what it holds.
+    """Check a bundle or proof against the caller's trust file and saved evidence. Bad input never raises.
 
-    With `jobs` over 1, signatures of a large votes log are spread over so many processes.
+    With `jobs` above 1, the signatures of a large votes log are checked in that many processes.
     """
     report = Report()
     try:
-        kept = _read_outside(path, trust, list(checkpoints), list(receipts), report)
-        given = _Given(*kept, jobs, signatures, verdicts)
-        with ExitStack() as opened:
-            document = _open(path, opened, report)
+        evidence = _read_outside(path, trust, list(checkpoints), list(receipts), report)
+        options = _Options(*evidence, jobs, signatures, verdicts)
+        with ExitStack() as stack:
+            document = _open_bundle(path, stack, report)
             if "log" in document:
-                _check_log(document, given, report)
+                _check_log(document, options, report)
             else:
-                _check_proof(document, given, report)
-        if given.trust.keys:
+                _check_proof(document, options, report)
+        if options.trust.keys:
             report.say("origin trusted")
         else:
             report.say("origin not checked (no --trust)", "--")
     except _ERRORS as error:
-        told = str(error) if type(error) in _PLAIN else "a file is damaged, not UTF-8, or not of the form expected"
-        told = f"{error.filename or path}: {error.strerror}" if isinstance(error, OSError) else told
-        report.error = ascii(told)[1:-1]
+        message = str(error) if type(error) in _READABLE else "a file is damaged, not UTF-8, or in the wrong format"
+        message = f"{error.filename or path}: {error.strerror}" if isinstance(error, OSError) else message
+        report.error = ascii(message)[1:-1]
     return report
 
 
 def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description="Check a Cortex ledger bundle or proof offline.")
     parser.add_argument("path", type=Path)
-    parser.add_argument("--trust", type=Path, help="keys to believe, lines of `log <vkey>` and others")
-    parser.add_argument("--checkpoint", type=Path, action="append", default=[], help="a saved one, or a witness's file")
-    parser.add_argument("--receipts", type=Path, action="append", default=[], help="receipts that an agent kept")
-    parser.add_argument("--jobs", type=int, default=min(4, os.cpu_count() or 1), help="processes for signatures")
-    parser.add_argument("--no-signatures", action="store_true", help="leave the signatures of events out")
-    parser.add_argument("--verdicts", action="store_true", help="tell verdicts and what agents have earned")
+    parser.add_argument("--trust", type=Path, help="file of trusted keys, with lines such as `log <vkey>`")
+    parser.add_argument("--checkpoint", type=Path, action="append", default=[], help="saved checkpoint or witness file")
+    parser.add_argument("--receipts", type=Path, action="append", default=[], help="an agent's receipt file")
+    parser.add_argument("--jobs", type=int, default=min(4, os.cpu_count() or 1), help="processes that check signatures")
+    parser.add_argument("--no-signatures", action="store_true", help="skip the signatures of events")
+    parser.add_argument("--verdicts", action="store_true", help="print verdicts and each agent's evidence")
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
-    given = parser.parse_args(argv)
-    asked = {"receipts": given.receipts, "jobs": given.jobs, "verdicts": given.verdicts}
-    report = verify_path(given.path, given.trust, given.checkpoint, signatures=not given.no_signatures, **asked)
-    print(json.dumps({"exit": report.exit_code, **vars(report)}) if given.json else report)
+    args = parser.parse_args(argv)
+    options = {"receipts": args.receipts, "jobs": args.jobs, "verdicts": args.verdicts}
+    report = verify_path(args.path, args.trust, args.checkpoint, signatures=not args.no_signatures, **options)
+    print(json.dumps({"exit": report.exit_code, **vars(report)}) if args.json else report)
     return report.exit_code
 
 

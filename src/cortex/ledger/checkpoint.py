@@ -165,7 +165,9 @@ def verify(note: str, vkeys: Iterable[str], threshold: int = 1, origin: str | No
     """
     checkpoint = _parse_body(verify_text(note, vkeys, threshold))
     if origin is not None and checkpoint.origin != origin:
-        raise Corrupt(f"the checkpoint belongs to {checkpoint.origin}, not to {origin}", "pass a checkpoint of this log")
+        raise Corrupt(
+            f"the checkpoint belongs to {checkpoint.origin}, not to {origin}", "pass a checkpoint of this log"
+        )
     return checkpoint
 
 
@@ -200,7 +202,9 @@ def split_note(note: str) -> tuple[str, tuple[Signature, ...]]:
         raise Corrupt("malformed note: expected a text, a blank line, and signatures that end in a newline", _hint)
     signatures = tuple(parse_signature(line) for line in lines[:-1].split("\n"))
     if len(signatures) > limits.NOTE_SIGNATURES_MAX:
-        raise Corrupt(f"the note has too many signatures: {len(signatures)}", f"the limit is {limits.NOTE_SIGNATURES_MAX}")
+        raise Corrupt(
+            f"the note has too many signatures: {len(signatures)}", f"the limit is {limits.NOTE_SIGNATURES_MAX}"
+        )
     return text + "\n", signatures
 
 

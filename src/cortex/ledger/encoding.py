@@ -160,7 +160,9 @@ def check_text(name: str, text: object) -> None:
         raise Invalid(f"invalid {name}: {ascii(text)[:40]}", "pass a string")
     forbidden = None if text.isprintable() else _FORBIDDEN.search(text)
     if forbidden is not None:
-        raise Invalid(f"{name} contains the character U+{ord(forbidden[0]):04X}", "remove control characters and lone surrogates")
+        raise Invalid(
+            f"{name} contains the character U+{ord(forbidden[0]):04X}", "remove control characters and lone surrogates"
+        )
 
 
 def _check_version_and_kind(idx: int, kind: str, v: int) -> None:

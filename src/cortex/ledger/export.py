@@ -27,12 +27,12 @@ _COLUMNS = "kind, subject, project, actor, ts, rev, parent, batch, batch_n, dige
 
 _README = """This is a Cortex ledger: the entries of one log, and its signed checkpoints.
 
-leaves.jsonl       one entry a line, exactly the bytes that were hashed (RFC 8785, RFC 9162)
-checkpoints.jsonl  the signed checkpoints (C2SP signed note), one JSON object a line
+leaves.jsonl       one entry per line, exactly the bytes that were hashed (RFC 8785, RFC 9162)
+checkpoints.jsonl  the signed checkpoints (C2SP signed note), one JSON object per line
 
-Check it with `python verify.py PATH --trust FILE`, from a copy of Cortex that you trust (one file, Python 3.9 or later,
-nothing to install). FILE holds the line `log <key>`, and for a log of votes the line `genesis <hash>` too, that the
-log's owner gave you by another way than this bundle. No text of any fact is in here, and of no vote's reason.
+Check it with `python verify.py PATH --trust FILE`. Take verify.py from a copy of Cortex that you trust. It is a single
+file that needs only Python 3.9 or later. FILE contains the line `log <key>`, and for a votes log also `genesis <hash>`.
+Get these lines from the log's owner, separately from this bundle. The bundle contains no text of facts or vote reasons.
 """
 
 

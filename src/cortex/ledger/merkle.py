@@ -65,7 +65,9 @@ def inclusion_proof(index: int, size: int, get: Get) -> list[bytes]:
 def consistency_proof(size1: int, size2: int, get: Get) -> list[bytes]:
     """Return the proof that the tree of `size1` leaves is a prefix of the tree of `size2` (RFC 9162, 2.1.4.1)."""
     if not 0 < size1 <= size2:
-        raise Invalid(f"cannot prove consistency from size {size1} to {size2}", "pass sizes with 0 < old size <= new size")
+        raise Invalid(
+            f"cannot prove consistency from size {size1} to {size2}", "pass sizes with 0 < old size <= new size"
+        )
     proof = []
     start, end = 0, size2
     while end != size1:

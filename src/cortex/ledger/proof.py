@@ -63,7 +63,9 @@ def parse(text: str) -> Proof:
     if proof.index > limits.SEQ_MAX or len(proof.hashes) > limits.PROOF_HASHES_MAX:
         raise Corrupt(f"the proof exceeds the limits: {len(proof.hashes)} hashes for leaf {proof.index}", _hint)
     if len(proof.extra) > PROOF_EXTRA_BYTES_MAX:
-        raise Corrupt(f"the proof has too much extra data: {len(proof.extra)} bytes", f"the limit is {PROOF_EXTRA_BYTES_MAX}")
+        raise Corrupt(
+            f"the proof has too much extra data: {len(proof.extra)} bytes", f"the limit is {PROOF_EXTRA_BYTES_MAX}"
+        )
     return proof
 
 

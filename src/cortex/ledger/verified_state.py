@@ -125,7 +125,7 @@ def update(
 ) -> str | None:
     """Apply `change` to the verified state atomically, one process at a time.
 
-    With `mend`, a damaged file counts as empty. Return None on success, or the reason why the file could not be
+    With `replace_damaged`, a damaged file counts as empty. Return None, or the reason why the file could not be
     written. That is not an error, because the verification result is still valid.
     """
     file = state_path(home, database)

@@ -15,7 +15,7 @@ from cortex.votes.log import Log
 
 @dataclass(frozen=True, slots=True)
 class CheckpointState:
-    """This node's last checkpoint. `restored` is true from a restore until the log has its `restored` event."""
+    """The node's last checkpoint. `restored` is true from a restore until the log has its `restored` event."""
 
     size: int
     at: str | None

@@ -80,9 +80,7 @@ def parse_size(head: str) -> int:
     """Return the size from a value of `have`. Raises Invalid."""
     matched = _HEAD.fullmatch(head)
     if matched is None:
-        raise Invalid(
-            f"invalid log head {ascii(head)[:60]}", "use the form <size>:<first 16 hex digits of its hash>"
-        )
+        raise Invalid(f"invalid log head {ascii(head)[:60]}", "use the form <size>:<first 16 hex digits of its hash>")
     return int(matched[1])
 
 

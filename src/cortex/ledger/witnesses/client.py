@@ -210,8 +210,8 @@ def _extract_cosignatures(target: WitnessTarget, note: str, body: bytes) -> tupl
         has_ml_dsa |= len(signature.signature) == _ML_DSA_COSIGNATURE_BYTES
     if not own and has_ml_dsa:
         raise Unavailable(
-            f"{_describe_witness(target)} cosigned with an ML-DSA-44 key, which Cortex cannot check yet, instead of the "
-            "configured key",
+            f"{_describe_witness(target)} cosigned with an ML-DSA-44 key, which Cortex cannot check yet, instead of "
+            "the configured key",
             "ask its operator for an Ed25519 key",
         )
     if not own:
@@ -261,7 +261,7 @@ def _make_split_view_error(target: WitnessTarget, size: int) -> Conflict:
 
 def _make_rewrite_error(target: WitnessTarget, seen: int, size: int, why: str) -> Conflict:
     return Conflict(
-        f"HISTORY_REWRITTEN: {_describe_witness(target)} has seen {seen} leaves that are not a prefix of the current {size} "
-        f"({why})",
+        f"HISTORY_REWRITTEN: {_describe_witness(target)} has seen {seen} leaves that are not a prefix of the current"
+        f" {size} ({why})",
         "earlier leaves were changed; keep both checkpoints and verify the log",
     )

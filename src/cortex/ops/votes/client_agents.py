@@ -79,6 +79,6 @@ async def _repeat_confirmations(ctx: Context, name: str) -> None:
 
 
 def act_as(ctx: Context, agent: str) -> Context:
-    """Return the context in which Cortex votes automatically for an agent. The caller's project access still applies."""
+    """Return the context for an automatic vote on an agent's behalf. The caller's project access still applies."""
     grant = replace(ctx.caller.grant, agent=None, taken=frozenset())
     return replace(ctx, caller=replace(ctx.caller, actor=agent, claimed=False, for_model=True, grant=grant))

@@ -195,10 +195,11 @@ async def prove(ctx: Context, request: ProveVote) -> ProofOfVote:
         )
         return vote_proof, agent
 
-    made, agent = await ctx.database.write(build)
-    path = None if request.output is None else await asyncio.to_thread(write_json.write_answer, made, request.output)
-    await asyncio.to_thread(_add_proof_to_receipts, ctx, made, agent)
-    return structs.replace(made, path=path)
+    vote_proof, agent = await ctx.database.write(build)
+    output = request.output
+    path = None if output is None else await asyncio.to_thread(write_json.write_answer, vote_proof, output)
+    await asyncio.to_thread(_add_proof_to_receipts, ctx, vote_proof, agent)
+    return structs.replace(vote_proof, path=path)
 
 
 def _find_vote(tx: Tx, name: str, reach: ProjectAccess) -> tuple[int, str, str]:

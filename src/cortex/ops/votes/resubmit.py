@@ -116,10 +116,10 @@ class ResubmitTally:
             self.taken += 1
             self.without_reason += without_reason
 
-    def leave(self, receipt: AgentReceipt, error: CortexError, *, anew: bool = False) -> None:
-        """Record a ballot that was not added. `anew` means that the agent cast another vote under its id."""
+    def leave(self, receipt: AgentReceipt, error: CortexError, *, replaced: bool = False) -> None:
+        """Record a ballot that was not added. `replaced` means that the agent cast another vote under its id."""
         # Each list has its own limit, so that many outdated ballots cannot hide a refused one.
-        outdated = anew or isinstance(error, RevisionConflict | Retracted | Forgotten)
+        outdated = replaced or isinstance(error, RevisionConflict | Retracted | Forgotten)
         skipped = self.outdated if outdated else self.refused
         if len(skipped) >= limits.PAGE_MAX:
             self.more += 1
@@ -191,8 +191,8 @@ async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTal
     except (Unavailable, Corrupt, Internal):
         raise  # these errors would affect every ballot
     except IdConflict as error:
-        anew = await ctx.database.read(lambda tx: _is_replaced(tx, stored.receipt))
-        tally.leave(stored.receipt, error, anew=anew)
+        replaced = await ctx.database.read(lambda tx: _is_replaced(tx, stored.receipt))
+        tally.leave(stored.receipt, error, replaced=replaced)
         return
     except CortexError as error:
         tally.leave(stored.receipt, error)

@@ -165,11 +165,11 @@ def _hashed(rows: list[Row], origin: str) -> list[bytes] | None:
             if kind != "vote" or event is not None:
                 add(merkle.leaf_hash(logs.encode_row(row, origin)))
                 continue
-            reason_json = "null" if reason is None else f'"{reason.hex()}"'
+            why = "null" if reason is None else f'"{reason.hex()}"'
             add(sha256(
                 f'\0{{"event":{{"agent":{_text(agent)},"at":{_text(at)},"author":{_text(author)},"fact":{_text(fact)}'
                 f',"fact_digest":"{digest.hex()}","id":{_text(event_id)},"key":"{key.hex()}","log":{origin_json}'
-                f',"reason_digest":{reason_json},"v":1,"vote":{vote}}},"idx":{number - 1},"kind":"vote","prev":"{prev.hex()}"'
+                f',"reason_digest":{why},"v":1,"vote":{vote}}},"idx":{number - 1},"kind":"vote","prev":"{prev.hex()}"'
                 f',"sigs":["{signature.hex()}"],"ts":{_text(ts)},"v":{v},"weight_e6":{weight}}}'.encode()
             ).digest())  # fmt: skip
             if mirror != weight / UNIT:
