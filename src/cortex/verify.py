@@ -109,7 +109,7 @@ class Report:
             self.notes.append(f"{mark}  {what}")
 
     def __str__(self) -> str:
-        failures = ["FAIL {code} id={id} {what}".format(**failures) for failures in self.findings]
+        failures = ["FAIL {code} id={id} {what}".format(**finding) for finding in self.findings]
         rows = [f"verdict {json.dumps(row)}" for row in self.verdicts]
         rows += [f"agent {json.dumps(row)}" for row in self.agents]
         ends = {

@@ -116,10 +116,10 @@ class ResubmitTally:
             self.taken += 1
             self.without_reason += without_reason
 
-    def leave(self, receipt: AgentReceipt, error: CortexError, *, replaced: bool = False) -> None:
+    def leave(self, receipt: AgentReceipt, error: CortexError, *, anew: bool = False) -> None:
         """Record a ballot that was not added. `replaced` means that the agent cast another vote under its id."""
         # Each list has its own limit, so that many outdated ballots cannot hide a refused one.
-        outdated = replaced or isinstance(error, RevisionConflict | Retracted | Forgotten)
+        outdated = anew or isinstance(error, RevisionConflict | Retracted | Forgotten)
         skipped = self.outdated if outdated else self.refused
         if len(skipped) >= limits.PAGE_MAX:
             self.more += 1
@@ -192,7 +192,7 @@ async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTal
         raise  # these errors would affect every ballot
     except IdConflict as error:
         replaced = await ctx.database.read(lambda tx: _is_replaced(tx, stored.receipt))
-        tally.leave(stored.receipt, error, replaced=replaced)
+        tally.leave(stored.receipt, error, anew=replaced)
         return
     except CortexError as error:
         tally.leave(stored.receipt, error)
