@@ -93,7 +93,6 @@ def add_to_meta(meta: Mapping[str, Any] | None, decisions: FactDecisions | None)
 
 
 def read_from_meta(meta: Mapping[str, Any]) -> FactDecisions | None:
-    """Return the decisions in an exported `meta`, or None if they are malformed."""
     try:
         return msgspec.convert(meta[REVIEW_EXPORT_KEY], FactDecisions)
     except msgspec.ValidationError:

@@ -57,7 +57,6 @@ class LogState(Struct, frozen=True):
 
     @property
     def root(self) -> bytes:
-        """The Merkle root over all leaves."""
         return merkle.range_root(merkle.range_decode(self.range, self.size), self.size)
 
     @property
@@ -85,7 +84,6 @@ class _Entry(Struct, frozen=True):
 
 
 def new_origin(node: str | None = None) -> str:
-    """Generate a unique origin from the node's name and a random incarnation, 64 bits each."""
     return f"cortex/{LOG}/{node or secrets.token_hex(8)}/{secrets.token_hex(8)}"
 
 
@@ -110,7 +108,6 @@ def find_log(tx: Tx, origin: str) -> LogState | None:
 
 
 def create_log(tx: Tx, origin: str, vkey: str, *, at: str, active: bool) -> LogState:
-    """Create the state row of a log whose first entry will have the time `at`."""
     tx.execute(
         "INSERT INTO ledger_log (log, origin, vkey, active, size, head, range, ts, clock, checkpoints, "
         "sealed_size) VALUES (?, ?, ?, ?, 0, ?, x'', ?, 0, 0, 0)",
@@ -193,7 +190,6 @@ class LogAppender:
         self._nodes: list[tuple[int, int, int, bytes]] = []
 
     def begin(self, at: str, actor: str) -> None:
-        """Start the batch of a command that `actor` ran at wall-clock time `at`."""
         encoding.check_text("actor", actor)
         self.actor = actor
         # Log time never goes backwards, even if the wall clock does. A counter orders entries with equal times.
@@ -229,13 +225,11 @@ class LogAppender:
         return placed
 
     def list_unwritten_digests(self, subject: str) -> list[bytes]:
-        """Return the digests of the entries about `subject` that have not been flushed yet."""
         digests = [row[8] for row in self._rows if row[4] == subject]
         digests += [entry.digest for entry in self.entries if entry.subject == subject]
         return [digest for digest in digests if isinstance(digest, bytes)]
 
     def end(self) -> None:
-        """Finish the batch and hash its entries."""
         if not self.entries:
             return
         head = self._head
@@ -290,7 +284,6 @@ class LogAppender:
 
 
 def leaf_bytes(tx: Tx, log: int, idx: int) -> bytes:
-    """Return the hashed bytes of one leaf, encoded from its columns."""
     row = tx.execute(f"SELECT {LEAF_COLUMNS} FROM transactions WHERE log = ? AND idx = ?", (log, idx)).fetchone()
     if row is None:
         raise Invalid(f"the log has no entry {idx}", "pass an index below the size of the log")
@@ -318,7 +311,6 @@ _RESTORE = "restore a backup with `cortex restore FROM`"
 
 
 def open_log(tx: Tx, log_id: int) -> StoredLog:
-    """Return the tree and the checkpoints of one transactions log."""
     return StoredLog(tx, LAYOUT, f"log = {log_id:d}")
 
 

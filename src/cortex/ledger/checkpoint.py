@@ -72,7 +72,6 @@ class Key:
 
     @property
     def vkey(self) -> str:
-        """The verifier key in text form, as it appears in policies and in leaf 0."""
         return f"{self.name}+{self.key_id.hex()}+{encode_base64(self._typed)}"
 
 
@@ -129,12 +128,10 @@ def parse_vkey(vkey: str, kind: int = LOG) -> Key:
 
 
 def body(checkpoint: Checkpoint) -> str:
-    """Return the text that a checkpoint's signature covers."""
     return f"{checkpoint.origin}\n{checkpoint.size}\n{encode_base64(checkpoint.root)}\n"
 
 
 def sign(checkpoint: Checkpoint, signer: Signer) -> str:
-    """Return the checkpoint as a signed note."""
     text = body(checkpoint)
     try:
         well_formed = _parse_body(text) == checkpoint
@@ -146,7 +143,6 @@ def sign(checkpoint: Checkpoint, signer: Signer) -> str:
 
 
 def sign_text(text: str, signer: Signer) -> str:
-    """Sign a text that ends in a newline, and return the note."""
     signature = SigningKey(signer.seed).sign(text.encode()).signature
     return f"{text}\n— {signer.name} {encode_base64(signer.key.key_id + signature)}\n"
 
@@ -236,7 +232,6 @@ def _check_characters(note: str) -> None:
 
 
 def parse_signature(line: str) -> Signature:
-    """Parse one signature line without its newline. Raises Corrupt if malformed."""
     matched = _SIGNATURE.fullmatch(line)
     if matched is None:
         raise Corrupt(f"malformed signature line {ascii(line)[:80]}", _hint)
@@ -258,7 +253,6 @@ def _parse_body(text: str) -> Checkpoint:
 
 
 def verify_signature(key: Key, signed: bytes, signature: bytes) -> None:
-    """Raise Corrupt unless `signature` is a valid signature by `key` over `signed`."""
     if len(signature) != _SIGNATURE_BYTES:
         raise Corrupt(f"the signature by {key.name} has the wrong length: {len(signature)} bytes", _hint)
     try:

@@ -102,5 +102,4 @@ def find_current_note(log: StoredLog, size: int, sealed_size: int) -> str | None
 
 
 def size_of(note: str) -> int:
-    """Return the number of entries that a checkpoint covers, without verifying its signature."""
     return parse(note)[0].size

@@ -37,7 +37,6 @@ Get these lines from the log's owner, separately from this bundle. The bundle co
 
 
 def format_of(target: Path) -> Format:
-    """Return the format that the path's extension implies. A path without an extension is a folder."""
     endings: dict[str, Format] = {"": "directory", ".zip": "zip", ".json": "json", ".csv": "csv"}
     if target.suffix.lower() not in endings:
         raise Invalid(
@@ -61,13 +60,11 @@ class Bundle:
     progress: Progress
 
     def read_rows(self, columns: str) -> Iterable[Any]:
-        """Return these columns of every signed entry."""
         log, layout = self.log, self.log.layout
         query = f"SELECT {columns} FROM {layout.leaf_table} WHERE {log.scope} ORDER BY {layout.position_column} LIMIT ?"
         return log.tx.execute(query, (log.count_signed_leaves(),))
 
     def read_leaves(self) -> Iterator[bytes]:
-        """Yield the hashed bytes of every signed entry, and report progress."""
         total = self.log.count_signed_leaves()
         for done, row in enumerate(self.read_rows(self.leaf_columns), 1):
             yield self.encode_leaf(row)
@@ -76,7 +73,6 @@ class Bundle:
 
 
 def build_bundle(tx: Tx, state: chain.LogState, progress: Progress) -> Bundle:
-    """Return the bundle of a transaction log."""
     log = chain.open_log(tx, state.id)
     return Bundle(log, log.list_notes(), chain.LEAF_COLUMNS, chain.encode_row, _COLUMNS, progress)
 

@@ -95,7 +95,6 @@ class Findings:
         self.list.append(Finding(code=code, origin=origin, entry=entry, what=what))
 
     def take(self, others: "Findings") -> None:
-        """Add the findings of another collector."""
         for finding in others.list:
             self.add(finding.code, finding.what, origin=finding.origin, entry=finding.entry)
         self.more += others.more

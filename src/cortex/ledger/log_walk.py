@@ -26,7 +26,6 @@ class LogWalk:
         return merkle.range_root(self.range, self.size)
 
     def report(self, code: str, what: str, entry: int | None = None) -> None:
-        """Add a finding about this log."""
         self._findings.add(code, what, origin=self.origin, entry=entry)
 
     def follow_link(self, idx: int, prev: bytes, stored_hash: bytes, ts: str) -> None:
@@ -38,7 +37,6 @@ class LogWalk:
         self.head, self.ts, self.next = stored_hash, ts, idx + 1
 
     def add_leaf(self, leaf_hash: bytes) -> None:
-        """Add a leaf to the tree, and check the stored nodes that it completes."""
         nodes = merkle.range_append(self.range, self.size, leaf_hash)
         self.size += 1
         for level, index, node in nodes[limits.NODE_LEVEL_MIN :]:
@@ -60,7 +58,6 @@ class LogWalk:
                 self._check_node(level + limits.NODE_LEVEL_MIN, index, node)
 
     def check_node_count(self) -> None:
-        """At the end of the log, check that no extra nodes are stored."""
         count = self.log.count_stored_nodes()
         expected = sum(self.size >> level for level in range(limits.NODE_LEVEL_MIN, self.size.bit_length()))
         if count != expected:

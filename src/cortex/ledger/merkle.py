@@ -24,7 +24,6 @@ def node_hash(left: bytes, right: bytes) -> bytes:
 
 
 def root(hashes: Iterable[bytes]) -> bytes:
-    """Return the Merkle root over leaf hashes."""
     level = list(hashes)
     if not level:
         return EMPTY_ROOT
@@ -36,7 +35,6 @@ def root(hashes: Iterable[bytes]) -> bytes:
 
 
 def root_at(get: Get, size: int) -> bytes:
-    """Return the root over the first `size` leaves, using the roots of complete subtrees."""
     range_, start = list[bytes](), 0
     for level in reversed(range(size.bit_length())):
         if size >> level & 1:
@@ -147,7 +145,6 @@ def range_append(range_: list[bytes], size: int, leaf: bytes) -> list[Node]:
 
 
 def range_root(range_: Sequence[bytes], size: int) -> bytes:
-    """Return the root of a tree of `size` leaves from its compact range."""
     _check_range(range_, size)
     if not range_:
         return EMPTY_ROOT
@@ -162,7 +159,6 @@ def range_encode(range_: Iterable[bytes]) -> bytes:
 
 
 def range_decode(stored: bytes, size: int) -> list[bytes]:
-    """Decode the stored compact range of `size` leaves. Raises Corrupt if it has the wrong length."""
     range_ = [stored[at : at + HASH_BYTES] for at in range(0, len(stored), HASH_BYTES)]
     _check_range(range_, size)
     return range_
@@ -177,7 +173,6 @@ def _find_split(start: int, end: int) -> int:
 
 
 def _compute_subtree_root(start: int, end: int, get: Get) -> bytes:
-    """Return the root over the leaves `start` to `end` by combining complete subtrees."""
     parts = []
     while start < end:
         level = (end - start).bit_length() - 1

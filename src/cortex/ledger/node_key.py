@@ -30,7 +30,6 @@ class SeedFile:
     unwritable_hint: str
 
     def exists(self) -> bool:
-        """Check whether the key exists. Raises Unavailable if the path cannot be inspected."""
         return stat_or_none(self.path) is not None
 
     def load_or_make(self) -> bytes:
@@ -65,7 +64,6 @@ class SeedFile:
         return seed
 
     def _create(self) -> None:
-        """Write a new key atomically."""
         try:
             write_whole(self.path, self._encode(os.urandom(SEED_BYTES)))
         except Conflict:
@@ -100,11 +98,9 @@ class NodeKey:
         self._vkeys: dict[str, str] = {}
 
     def exists(self) -> bool:
-        """Check whether the key exists. Raises Unavailable if the path cannot be inspected."""
         return self._file.exists()
 
     def signer(self, origin: str) -> Signer:
-        """Return the signer for `origin`, creating the key if necessary."""
         return Signer(origin, self.read_seed(origin))
 
     def read_seed(self, origin: str) -> bytes:
@@ -123,7 +119,6 @@ class NodeKey:
         self._vkeys.clear()
 
     def vkey(self, origin: str) -> str:
-        """Return the verifier key for `origin`. The result is cached."""
         if origin not in self._vkeys:
             self._vkeys[origin] = self.signer(origin).vkey
         return self._vkeys[origin]

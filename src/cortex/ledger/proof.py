@@ -40,7 +40,6 @@ def encode(proof: Proof) -> str:
 
 
 def prove_inclusion(log: StoredLog, index: int, note: str) -> str:
-    """Return the proof that leaf `index` is covered by the checkpoint `note`."""
     hashes = merkle.inclusion_proof(index, checkpoints.parse(note)[0].size, log.read_node)
     return encode(Proof(index, tuple(hashes), note))
 

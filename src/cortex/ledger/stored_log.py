@@ -25,7 +25,6 @@ class LogLayout(Struct, frozen=True, kw_only=True):
     checkpoint_number_column: str
 
     def build_corruption_error(self, message: str) -> Corrupt:
-        """Return the error for a damaged log, with the commands that diagnose and repair it."""
         hint = (
             f"run `cortex {self.command} verify` to see what is missing, then restore a backup with `cortex restore "
             "FROM`"
@@ -41,7 +40,6 @@ class StoredLog(Struct, frozen=True):
     scope: str = "TRUE"
 
     def find_stored_node(self, level: int, index: int) -> object:
-        """Return the stored root of a complete subtree, or None."""
         query = f"SELECT hash FROM {self.layout.node_table} WHERE {self.scope} AND level = ? AND idx = ?"
         return value(self.tx, query, (level, index))
 
@@ -65,16 +63,13 @@ class StoredLog(Struct, frozen=True):
         return merkle.root(row[0] for row in rows)
 
     def compute_root(self, size: int) -> bytes:
-        """Return the root over the first `size` leaves. Raises Corrupt if a node is missing."""
         return merkle.root_at(self.read_node, size)
 
     def find_last_checkpoint(self) -> tuple[str, int, bytes] | None:
-        """Return the note, size and root of the newest checkpoint."""
         row: Any = self._select_checkpoints("note, tree_size, tree_root", "DESC LIMIT 1").fetchone()
         return None if row is None else (row[0], row[1], row[2])
 
     def list_notes(self) -> list[str]:
-        """Return the notes of all checkpoints, oldest first."""
         return [note for (note,) in self._select_checkpoints("note", "ASC")]
 
     def count_signed_leaves(self) -> int:
@@ -82,7 +77,6 @@ class StoredLog(Struct, frozen=True):
         return integer(self.tx, query)
 
     def read_checkpoint_column(self, size: int, column: str) -> Any:
-        """Return one column of the checkpoint over `size` leaves, or None if there is no such checkpoint."""
         query = f"SELECT {column} FROM {self.layout.checkpoint_table} WHERE {self.scope} AND tree_size = ?"
         return value(self.tx, query, (size,))
 

@@ -77,7 +77,6 @@ def check(
 
 
 def unread_log(state: LogState) -> LogChecked:
-    """Return the summary of a log that could not be checked."""
     return LogChecked(
         origin=state.origin, active=state.active, size=0, root="", checked_from=0, checkpoints=0, signatures="none",
         memory="none",
@@ -85,7 +84,6 @@ def unread_log(state: LogState) -> LogChecked:
 
 
 def describe_remembered(log: VerifiedLog | None) -> str:
-    """Describe the earlier verification that a log was compared with."""
     return "none" if log is None else f"{counted(log.size, 'entry', 'entries')}, verified at {log.verified_at}"
 
 
@@ -110,7 +108,6 @@ def _expect_remembered(remembered: VerifiedLog, count: int, walk: _Walk) -> None
 
 
 def _check_checkpoints(tx: Tx, state: LogState, count: int, walk: _Walk) -> int:
-    """Check the checkpoints beyond the start of the walk. Return the total number of checkpoints."""
     seen, last_size, last_at = _find_verified_checkpoint(tx, state, walk.size)
     rows: Iterable[Any] = tx.execute(
         "SELECT seq, tree_size, tree_root, note, created_at FROM ledger_checkpoint WHERE log = ? AND seq >= ?"
@@ -201,7 +198,6 @@ def _check_entry(walk: _Walk, row: tuple[Any, ...]) -> None:
 
 
 def _is_well_formed(v: int, kind: str, idx: int, ts: str) -> bool:
-    """Check whether the version and the time are valid, and the kind is allowed at this index."""
     known = v == encoding.VERSION and kind in encoding.KINDS and (kind == "origin") == (idx == 0)
     return known and times.is_stored(ts)
 
@@ -244,7 +240,6 @@ def _check_first(tx: Tx, state: LogState, walk: _Walk) -> None:
 
 
 def is_key_of(vkey: str, origin: str) -> bool:
-    """Check whether `vkey` is a valid verifier key that is named after this log."""
     try:
         return checkpoint.parse_vkey(vkey).name == origin
     except Invalid:

@@ -112,7 +112,6 @@ def has_log(home: Path, origin: str) -> bool:
 
 
 def save(home: Path, database: Path, logs: list[VerifiedLog]) -> str | None:
-    """Save the verified state of the transactions logs through `update`, replacing a damaged file."""
 
     def replace_logs(before: VerifiedState) -> VerifiedState:
         return structs.replace(before, logs=logs)

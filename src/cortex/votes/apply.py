@@ -50,7 +50,6 @@ class Applied:
 
 
 def start(tx: Tx, signed: Signed, at: str, *, append: Append = logs.append) -> Applied:
-    """Create the log from its genesis event."""
     event = signed.event
     assert isinstance(event, Genesis), "a log begins with its genesis"
     if logs.state(tx) is not None:
@@ -91,7 +90,6 @@ def _to_applied(leaf: Appended) -> Applied:
 
 
 def _find_existing(tx: Tx, log: Log, signed: Signed, exact: bool) -> Applied | None:
-    """Return the entry of an event that is already in the log. Raises IdConflict if another event has its id."""
     event = signed.event
     row: Any = tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger WHERE event_id = ?", (event.id,)).fetchone()
     if row is None:
@@ -229,7 +227,6 @@ def _check_admin(log: Log, public: str) -> None:
 
 
 def _check_key(tx: Tx, public: str, agent: str) -> None:
-    """Raise an error unless the agent may sign with this key at this point in the log."""
     row: Any = tx.execute("SELECT agent, ended FROM vote_key WHERE public = ?", (bytes.fromhex(public),)).fetchone()
     if row is None or row[0] != agent:
         if tx.execute("SELECT 1 FROM vote_agent WHERE name = ?", (agent,)).fetchone() is None:

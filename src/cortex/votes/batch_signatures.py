@@ -28,7 +28,6 @@ def sign_new(tx: Tx, log: Log, key: NodeKey) -> None:
 
 
 def find_forged(tx: Tx, origin: str, after: int, vkey_at: Callable[[int], str | None]) -> Iterator[int]:
-    """Yield the numbers of the batches that end after leaf `after` and have an invalid signature."""
     rows: Any = tx.execute(
         "SELECT id, signature, vote_start_id, vote_end_id, root_hash FROM vote_merkle_roots"
         " WHERE signature IS NOT NULL AND vote_end_id > ?",

@@ -184,7 +184,6 @@ def kind_of(event: Event) -> Kind:
 
 
 def decode(kind: str, encoded: bytes) -> Event:
-    """Decode an event. Raises Invalid for an unknown kind, and for bytes that are not in canonical form."""
     decoder = _DECODERS.get(kind)  # type: ignore[call-overload]
     if decoder is None:
         raise Invalid(f"unknown event kind {kind[:40]!r}", f"known: {', '.join(KINDS)}")
@@ -200,7 +199,6 @@ def decode(kind: str, encoded: bytes) -> Event:
 
 
 def check(event: Event) -> None:
-    """Check the constraints that the field types cannot express. Raises Invalid."""
     projects = event.projects if isinstance(event, AgentRegistered | KeyChanged) else None
     if projects is not None and projects != sorted(set(projects)):
         raise Invalid(f"the projects must be sorted and unique: {projects}", _HINT)
@@ -233,7 +231,6 @@ def reason_digest(salt: bytes, reason: str) -> bytes:
 
 
 def message(event: Event, encoded: bytes | None = None) -> bytes:
-    """Return the bytes that an event's signatures cover."""
     encoded = encode(event) if encoded is None else encoded
     if isinstance(event, Ballot):
         return BALLOT_PREFIX + encoded
@@ -270,7 +267,6 @@ _SIGN = "sign the prefix and the canonical bytes, as described in docs/votes.md"
 
 
 def signature_holds(public: bytes, payload: bytes, signature: bytes) -> bool:
-    """Check an Ed25519 signature under libsodium's strict rules."""
     if len(signature) != SIGNATURE_BYTES:
         return False
     try:

@@ -53,7 +53,6 @@ class Log:
 
     @property
     def root(self) -> bytes:
-        """The Merkle root over all leaves."""
         return merkle.range_root(merkle.range_decode(self.range, self.size), self.size)
 
 
@@ -69,7 +68,6 @@ class Appended:
 
 
 def new_origin(node: str | None = None) -> str:
-    """Generate a unique origin from the node's name and a random incarnation, 64 bits each."""
     return f"{origin_prefix(node or secrets.token_hex(8))}{secrets.token_hex(8)}"
 
 
@@ -95,18 +93,15 @@ def get_log(tx: Tx) -> Log | None:
 
 
 def is_clock_jump(log: Log, at: str) -> bool:
-    """Check whether `at` is more than CLOCK_JUMP_DAYS after the last event."""
     return times.micros(at) - times.micros(log.ts) > limits.CLOCK_JUMP_DAYS * times.DAY_MICROS
 
 
 def clock_jump_error(log: Log, at: str, hint: str) -> ClockAhead:
-    """Build the error for a clock jump. `hint` says what to do if the clock is right."""
     message = f"the system time {at} is more than {limits.CLOCK_JUMP_DAYS} days after the last event ({log.ts})"
     return ClockAhead(message, f"if the clock is right, {hint}")
 
 
 def require_log(tx: Tx) -> Log:
-    """Like `get_log`, but raise NotFound if there is no log."""
     log = get_log(tx)
     if log is None:
         raise NotFound("this database has no votes log yet", "create it with `cortex vote-ledger init`")
@@ -129,7 +124,6 @@ def store(tx: Tx, log: Log) -> None:
 
 
 def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> Appended:
-    """Hash and insert one leaf, and advance `log`."""
     event = signed.event
     encoded = events.encode(event)
     signature = b"".join(signed.sigs)
@@ -163,7 +157,6 @@ def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> 
 
 
 def _store_batch_root(tx: Tx, log: Log) -> None:
-    """Store the Merkle root of the last complete batch of votes."""
     rows: list[Any] = tx.execute(
         "SELECT id, hash FROM vote_ledger WHERE kind = 'vote' ORDER BY id DESC LIMIT ?", (limits.VOTE_BATCH_LEAVES,)
     ).fetchall()
@@ -178,7 +171,6 @@ def _store_batch_root(tx: Tx, log: Log) -> None:
 def leaf_bytes(
     event: bytes, idx: int, kind: str, prev: bytes, signature: bytes, ts: str, weight_e6: int | None, v: int = 1
 ) -> bytes:
-    """Encode a leaf from the canonical bytes of its event."""
     hexed = signature.hex()
     size = 2 * events.SIGNATURE_BYTES
     sigs = '","'.join([hexed[at : at + size] for at in range(0, len(hexed), size)])
@@ -190,7 +182,6 @@ def leaf_bytes(
 
 
 def event_bytes(row: tuple[Any, ...], origin: str) -> bytes:
-    """Return the canonical bytes of the event in a row of LEAF_COLUMNS. Raises Corrupt like `encode_row`."""
     number, kind, fact, agent, vote, weight, event_id, key, author, digest, reason, at, event, *_ = row
     try:
         if kind == "vote" and event is None:
@@ -228,7 +219,6 @@ _RESTORE = "restore a backup with `cortex restore FROM`"
 
 
 def leaf_at(tx: Tx, origin: str, idx: int) -> bytes:
-    """Return the hashed bytes of one leaf."""
     row: Any = tx.execute(f"SELECT {LEAF_COLUMNS} FROM vote_ledger WHERE id = ?", (idx + 1,)).fetchone()
     if row is None:
         raise Invalid(f"the votes log has no leaf {idx}", "pass an index below the size of the log")
@@ -236,7 +226,6 @@ def leaf_at(tx: Tx, origin: str, idx: int) -> bytes:
 
 
 def open_log(tx: Tx) -> StoredLog:
-    """Return the tree and the checkpoints of the votes log."""
     return StoredLog(tx, LAYOUT)
 
 

@@ -61,7 +61,6 @@ def encode(policy: Policy) -> str:
 
 @lru_cache(maxsize=64)
 def decode(text: str) -> Policy:
-    """Decode the policy of a state row or an event. Raises Corrupt if it is invalid."""
     try:
         return msgspec.json.decode(text, type=Policy)
     except (msgspec.MsgspecError, RecursionError) as error:

@@ -46,7 +46,6 @@ class HeldVote:
 
 
 def standing_of_text(tx: Tx, log: Log | None, fact: str, digest: bytes) -> Standing:
-    """Return the tally of a revision, which is neutral if it has no votes."""
     rules = policy.decode(log.policy) if log is not None else policy.WEIGHTED
     row: Any = tx.execute(_STANDING, (fact, digest)).fetchone()
     if row is None:
@@ -89,7 +88,6 @@ def vote_contribution(log: Log, vote: int, weight_e6: int, level: str, sums: Sum
 
 
 def current_votes(tx: Tx, log: Log, fact: str, digest: bytes, limit: int) -> list[HeldVote]:
-    """Return the current votes on a revision, oldest first."""
     rules = policy.decode(log.policy)
     sums = verdicts.vote_sums(tx, fact, digest)
     rows: list[Any] = tx.execute(_CURRENT_VOTES, (fact, digest, limit)).fetchall()
@@ -122,7 +120,6 @@ def _compute_weighting(
 
 
 def _explain_zero_weight(level: str, weight: int, recorded_weight: int, vouched: bool) -> str | None:
-    """Return the reason why a vote has no weight, or None if it has some."""
     if weight > 0:
         return None
     if level == "revoked":
@@ -150,7 +147,6 @@ class AgentStanding:
 
 
 def agent(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
-    """Return an agent's reputation at the time `now`. Raises NotFound for an unknown agent."""
     rules = policy.decode(log.policy)
     stored = verdicts.agent(tx, name)
     pro, con = verdicts.evidence_left(stored, rules, verdicts.day_of(max(now, log.ts)))
@@ -167,7 +163,6 @@ def agent(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
 
 
 def _compute_next_weight(rules: Policy, level: str, pro: int, con: int) -> int:
-    """Return the weight of an agent's next vote under the current rule."""
     if rules.rule == "linear":
         return 0 if level == "revoked" else UNIT // 10
     return vote_weights.weight_e6(rules, level, pro, con)

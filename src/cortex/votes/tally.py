@@ -53,7 +53,6 @@ class Sums(Struct):
 
     @property
     def tenths(self) -> int:
-        """The score of the linear rule, in tenths."""
         return LINEAR_START + self.counted_pro - self.counted_con
 
 
@@ -122,7 +121,6 @@ def shown_verdict(verdict: Verdict, resolved: int) -> Verdict:
 
 
 def what_is_missing(sums: Sums, policy: Policy) -> list[str]:
-    """Describe what is still needed for a verdict. The list is empty if there is a verdict."""
     sigma, tenths, verdict = judge(sums, policy)
     if verdict in {"verified", "disputed"}:
         return []

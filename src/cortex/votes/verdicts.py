@@ -29,7 +29,6 @@ class Agent:
 
     @property
     def vouched(self) -> bool:
-        """Whether an admin vouches for the agent."""
         return self.level in VOUCHED
 
 
@@ -56,7 +55,6 @@ def day_of(ts: str) -> int:
 
 
 def agent(tx: Tx, name: str) -> Agent:
-    """Return an agent. Raises NotFound if the name was never registered."""
     row: Any = tx.execute(
         "SELECT name, level, for_e6, against_e6, day FROM vote_agent WHERE name = ?", (name,)
     ).fetchone()
@@ -72,7 +70,6 @@ def find_agent_like(tx: Tx, name: str) -> str | None:
 
 
 def evidence_left(stored: Agent, rules: Policy, day: int) -> tuple[int, int]:
-    """Return the evidence for and against an agent, decayed to `day`."""
     days = day - stored.day
     return (
         vote_weights.fade(stored.for_e6, days, rules.half_life_days),
@@ -125,7 +122,6 @@ def lower_trust(tx: Tx, rules: Policy, name: str, level: str, ts: str) -> None:
 
 
 def judge_all(tx: Tx, rules: Policy, ts: str) -> None:
-    """Recompute every verdict under a new policy."""
     keys: list[Any] = tx.execute("SELECT fact, digest FROM vote_tally ORDER BY fact, digest").fetchall()
     for fact, digest in keys:
         _judge(tx, rules, _read_tally(tx, fact, digest), ts)

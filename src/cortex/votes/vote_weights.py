@@ -23,7 +23,6 @@ _LN2 = _context.ln(Decimal(2))
 
 @lru_cache(maxsize=4096)
 def _compute_decay_factor(days: int, half_life_days: int) -> int:
-    """Return the share that remains after `days`, scaled by 10^12."""
     exponent = _context.divide(_context.multiply(Decimal(-days), _LN2), Decimal(half_life_days))
     return int(_context.multiply(_context.exp(exponent), Decimal(_FADING)))
 
@@ -42,7 +41,6 @@ def reputation_e6(policy: Policy, level: str, for_e6: int, against_e6: int) -> i
 
 @lru_cache(maxsize=65_536)
 def weight_e6(policy: Policy, level: str, for_e6: int, against_e6: int) -> int:
-    """Return the weight of a vote by an agent that has this evidence in addition to its level's prior."""
     if level == "revoked":
         return 0
     r = _compute_reputation(policy, level, for_e6, against_e6)

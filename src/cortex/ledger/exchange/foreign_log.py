@@ -37,12 +37,10 @@ class CheckedRange(Struct, frozen=True):
 
     @property
     def end(self) -> int:
-        """The size of the log once these entries are appended."""
         return self.sent.start + len(self.entries)
 
 
 def require(condition: object, problem: str) -> None:
-    """Reject a peer's data with the message `problem` unless the condition is true."""
     if not condition:
         raise Invalid(problem, "run `cortex ledger verify` on the node that sent it")
 

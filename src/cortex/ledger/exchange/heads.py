@@ -37,7 +37,6 @@ class Fork(Struct, frozen=True):
 
 
 def format_head(size: int, head: bytes) -> str:
-    """Format a log's head for the `have` field of a sync message."""
     return f"{size}:{head[:_HEAD_BYTES].hex()}"
 
 
@@ -77,7 +76,6 @@ def compare_heads(tx: Tx, have: Mapping[str, str], skip: Collection[str] = ()) -
 
 
 def parse_size(head: str) -> int:
-    """Return the size from a value of `have`. Raises Invalid."""
     matched = _HEAD.fullmatch(head)
     if matched is None:
         raise Invalid(f"invalid log head {ascii(head)[:60]}", "use the form <size>:<first 16 hex digits of its hash>")
@@ -85,7 +83,6 @@ def parse_size(head: str) -> int:
 
 
 def read_hash(tx: Tx, log: int, idx: int) -> bytes:
-    """Return the hash of an entry, or empty bytes if the entry is missing."""
     entry_hash = value(tx, "SELECT hash FROM transactions WHERE log = ? AND idx = ?", (log, idx))
     return entry_hash if isinstance(entry_hash, bytes) else b""
 

@@ -50,11 +50,9 @@ class AcceptedLogs:
         self._last_warning = ""
 
     def vkeys(self, origin: str) -> list[str]:
-        """Return a log's keys, or an empty list for an unknown log. Raises Unavailable if the file is unusable."""
         return [log.vkey for log in self._read_logs() if log.name == origin]
 
     def check(self) -> None:
-        """Raise Unavailable if the file is unusable."""
         self._read_logs()
 
     def _read_logs(self) -> tuple[TrustedKey, ...]:
@@ -76,7 +74,6 @@ class AcceptedLogs:
 
 
 def answer(body: bytes, state: WitnessState, logs: AcceptedLogs, signer: WitnessSigner) -> Reply:
-    """Cosign the checkpoint in a request, or reply with the reason for refusing it."""
     try:
         old, proof, note = _parse_request(body)
         head, _ = checkpoints.parse(note)
@@ -103,7 +100,6 @@ def answer(body: bytes, state: WitnessState, logs: AcceptedLogs, signer: Witness
 
 
 def answer_monitor(origin_hash: str, state: WitnessState, signer: WitnessSigner) -> Reply:
-    """Reply with the last cosigned checkpoint of the log whose origin has this SHA-256."""
     try:
         note = state.find_cosigned(origin_hash, signer)
     except Unavailable:

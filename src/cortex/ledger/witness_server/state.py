@@ -71,13 +71,11 @@ class WitnessState:
             self._connection.close()
 
     def vkey(self) -> str | None:
-        """Return the key of the witness that owns this state, or None if it is unclaimed."""
         with self._write_transaction() as tx:
             owner = connect.value(tx, "SELECT vkey FROM witness")
         return None if owner is None else str(owner)
 
     def claim(self, vkey: str) -> None:
-        """Claim this state for the witness `vkey`. Raises Invalid if it belongs to another witness."""
         with self._write_transaction() as tx:
             tx.execute("INSERT OR IGNORE INTO witness (id, vkey) VALUES (1, ?)", (vkey,))
             owner = connect.value(tx, "SELECT vkey FROM witness")

@@ -58,7 +58,6 @@ class WitnessReply:
 
 
 def parse_target(text: str) -> WitnessTarget:
-    """Parse `file:PATH`, `git:PATH` or `URL VKEY`. Raises Invalid for anything else."""
     for kind in ("file", "git"):
         place = text.removeprefix(f"{kind}:")
         if place != text:

@@ -26,7 +26,6 @@ class WitnessNote(Struct, frozen=True):
 
 
 def compare(tx: Tx, states: Iterable[LogState], notes: Iterable[WitnessNote], findings: Findings) -> None:
-    """Compare notes with the transaction logs that they belong to."""
     known = {state.origin: state for state in states}
     for note in notes:
         if (state := known.get(note.origin)) is not None:  # the verified state reports a missing log

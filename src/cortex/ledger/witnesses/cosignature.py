@@ -39,7 +39,6 @@ class WitnessSigner:
 
 
 def parse_witness_vkey(text: str) -> Key:
-    """Parse a witness's `<name>+<hex key id>+<base64>` key. Raises Invalid for any other type of key."""
     return checkpoints.parse_vkey(text, WITNESS)
 
 
@@ -70,7 +69,6 @@ def cosigned_at(note: str, vkey: str) -> int | None:
 
 
 def verify_cosignature(note: str, vkey: str) -> int:
-    """Return the time of the witness's cosignature. Raises Corrupt if there is none."""
     at = cosigned_at(note, vkey)
     if at is None:
         raise Corrupt(

@@ -42,7 +42,6 @@ class _StoredNote:
 
 
 def get_note_path(origin: str) -> str:
-    """Return the path of a log's note inside the repository."""
     return f"{_FOLDER}/{hashlib.sha256(origin.encode()).hexdigest()}.note"
 
 
@@ -116,7 +115,6 @@ def _open_repository(path: Path) -> _Repository:
 
 
 def _read_head(repository: _Repository) -> str | None:
-    """Return the commit id of HEAD, or None if the repository has no commits."""
     return _run_git(repository.path, "rev-parse", "--verify", "-q", "HEAD^{commit}", ok_codes=(0, 1)) or None
 
 
@@ -153,7 +151,6 @@ def _run_git(
     ok_codes: tuple[int, ...] = (0,),
     strip: bool = True,
 ) -> str:
-    """Run git and return its output. If git fails, the error includes its message."""
     try:
         process = subprocess.run(  # noqa: S603  # fixed arguments and paths, no shell
             ["git", *_SAFE_CONFIG, "-C", str(path), *words],  # noqa: S607  # use the git on the user's PATH

@@ -68,7 +68,6 @@ def request_timestamp(url: str, note: bytes) -> bytes:
 
 
 def check(token: bytes, note: bytes, roots_pem: bytes) -> TimestampReply:
-    """Verify a timestamp of `note` against the root certificates. Raises Corrupt if it is invalid."""
     library: Any = _import_extra("rfc3161_client")
     roots = _load_roots(roots_pem)
     response = _decode_response(token)
@@ -86,7 +85,6 @@ _UNVERIFIED_HINT = "do not rely on its time, or pass the root certificates of th
 
 
 def _import_extra(name: str) -> Any:
-    """Import a module of the `timestamps` extra."""
     try:
         return importlib.import_module(name)
     except ImportError:
@@ -189,7 +187,6 @@ def _load_roots(pem: bytes) -> "list[Certificate]":
 
 
 def _list_certificate_errors() -> tuple[type[Exception], ...]:
-    """Return the exception types that a malformed certificate raises."""
     x509 = _import_extra("cryptography.x509")
     # The last two are raised for a name with an unsupported string type.
     return (
@@ -203,7 +200,6 @@ def _list_certificate_errors() -> tuple[type[Exception], ...]:
 
 
 def _extract_reason(error: Exception) -> str:
-    """Return OpenSSL's reason for an error, without its source locations."""
     return _sanitize(", ".join(_REASON.findall(str(error))) or error)
 
 

@@ -27,7 +27,6 @@ class TrustedKey:
 
 
 def parse_logs(text: str) -> tuple[TrustedKey, ...]:
-    """Return the logs in a trust file, ignoring its other lines. Raises Invalid with the line number."""
     if len(text) > limits.TRUST_FILE_BYTES_MAX:
         raise Invalid(
             f"the trust file is too long: {len(text)} characters", f"the limit is {limits.TRUST_FILE_BYTES_MAX}"
@@ -48,7 +47,6 @@ def parse_logs(text: str) -> tuple[TrustedKey, ...]:
 
 
 def _split_words(line: str) -> list[str]:
-    """Split a line into words. A blank line or a comment has none."""
     control = _CONTROL.search(line)
     if control is not None:
         raise Invalid(f"unexpected control character U+{ord(control[0]):04X}", "use LF line endings, spaces and tabs")

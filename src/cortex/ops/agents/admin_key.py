@@ -194,7 +194,6 @@ async def _rotate(ctx: Context, file: AdminKeyFile) -> AdminChange:
 
 
 def _read_last_rotation(tx: Tx, file: AdminKeyFile) -> AdminChange:
-    """Return the rotation that installed the current admin key."""
     log = logs.require_log(tx)
     row: Any = tx.execute(
         "SELECT l.id - 1, l.hash, l.timestamp FROM vote_key AS k JOIN vote_ledger AS l ON l.id = k.from_idx + 1"

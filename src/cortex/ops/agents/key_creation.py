@@ -40,7 +40,6 @@ async def load_or_create_key(
 
 
 def is_known(tx: Tx, key: EventSigner) -> bool:
-    """Check whether the key has ever appeared in the log."""
     return tx.execute("SELECT 1 FROM vote_key WHERE public = ?", (bytes.fromhex(key.public),)).fetchone() is not None
 
 

@@ -39,7 +39,6 @@ async def rotation_lock(path: Path) -> AsyncIterator[None]:
 
 
 def has_next_key(path: Path) -> bool:
-    """Check whether a next key is prepared for the key in `path`."""
     return files.stat_or_none(private_files.next_of(path)) is not None
 
 
@@ -144,7 +143,6 @@ def take_admin(file: AdminKeyFile) -> None:
 
 
 async def current_admin_key(ctx: Context) -> tuple[Log, EventSigner]:
-    """Return the log and its admin key. Raises Forbidden if the key is missing, or locked without a passphrase."""
     log = await ctx.database.read(logs.require_log)
     file = signing.admin_file(ctx.settings, log.origin)
     if has_next_key(file.path) and file.state != "absent":
@@ -163,7 +161,6 @@ async def current_admin_key(ctx: Context) -> tuple[Log, EventSigner]:
 
 
 async def admin_at_hand(ctx: Context) -> EventSigner | None:
-    """Return the admin key if it is on this machine and usable without a prompt, or else None."""
     log = await ctx.database.read(logs.require_log)
     if not signing.is_at_hand(signing.admin_file(ctx.settings, log.origin), ctx.settings):
         return None
@@ -174,7 +171,6 @@ async def admin_at_hand(ctx: Context) -> EventSigner | None:
 
 
 def passphrase(ctx: Context, file: AdminKeyFile) -> str | None:
-    """Return the configured passphrase. Raises Forbidden if there is none and the key is locked."""
     configured = ctx.settings.admin_passphrase
     if configured is None and file.state == "locked":
         hint = "set CORTEX_ADMIN_PASSPHRASE to its passphrase"

@@ -106,7 +106,6 @@ def _require_unrevoked_agent(tx: Tx, name: str) -> Log:
 
 
 async def _find_agent_signer(ctx: Context, log: Log, request: AddAgentKey) -> EventSigner | None:
-    """Return the agent's key to sign with, or None if this machine has no valid one."""
     if request.key is not None:
         path = fields.path_of(request.key)
         key = signer(await asyncio.to_thread(agent_keys.import_key, path, request.name, log.origin), "agent", path)
@@ -202,6 +201,5 @@ async def _rotate(ctx: Context, log: Log, path: Path, name: str) -> AgentChange:
 
 
 def _describe_finished_rotation(tx: Tx, name: str, public: str, path: Path) -> AgentChange:
-    """Build the response for a rotation that is already in the log."""
     key = next(key for key in keys_of(tx, name) if key.public == public)
     return change_answer(tx, "key rotated", name, public, path, key.since)

@@ -48,7 +48,6 @@ def is_person(ctx: Context) -> bool:
 
 
 def is_person_name(tx: Tx, name: str) -> bool:
-    """Check whether a person has voted under this name."""
     log = logs.state(tx)
     return log is not None and _find_mark(tx, log.origin, name)[1]
 
@@ -92,12 +91,10 @@ def refuse_person_names(tx: Tx, log: Log, names: Iterable[str]) -> None:
 
 
 def _name_stand_in(person: str) -> str:
-    """Return the name that agents vote under when they run under a person's name."""
     return person[: limits.AGENT_CHARS_MAX - len(_STAND_IN_SUFFIX)] + _STAND_IN_SUFFIX
 
 
 def read_level(tx: Tx, name: str) -> str | None:
-    """Return an agent's trust level, or None if it is not registered."""
     level = value(tx, "SELECT level FROM vote_agent WHERE name = ?", (name,))
     return None if level is None else str(level)
 

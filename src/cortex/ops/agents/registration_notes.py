@@ -52,7 +52,6 @@ def first_use_notes(ctx: Context, origin: str) -> list[str]:
 
 
 def registration_notes(ctx: Context, tx: Tx, signed: Sequence[Signed]) -> dict[str, str]:
-    """Return a note for each agent that a request registered by voting, keyed by name."""
     events = [each.event for each in signed if isinstance(each.event, AgentRegistered)]
     # Suggesting a name could reveal agents that vote in projects that the caller may not access.
     suggest_names = len(events) <= NEAR_AGENTS_ASKED_MAX and not ctx.reach.limited

@@ -24,7 +24,6 @@ BEGIN_ATTEMPTS_MAX = 100
 
 
 def admin_file(settings: Settings, origin: str) -> AdminKeyFile:
-    """Return the file of a log's admin key: the admin.key setting, or the default in Cortex's home folder."""
     return AdminKeyFile(settings.admin_key or agent_keys.admin_path(settings.home, origin), origin)
 
 
@@ -39,7 +38,6 @@ def read_admin_key(ctx: Context, log: Log) -> EventSigner:
 
 
 def check_here(file: AdminKeyFile) -> None:
-    """Raise Forbidden if the admin key is not on this machine."""
     if file.state == "absent":
         raise Forbidden(
             f"the admin key of this log is not on this machine ({file.path})",
@@ -48,13 +46,11 @@ def check_here(file: AdminKeyFile) -> None:
 
 
 def admin_at_hand(settings: Settings, log: Log) -> EventSigner | None:
-    """Return the admin key if it is on this machine and usable without a prompt, or else None."""
     file = admin_file(settings, log.origin)
     return _open_matching_key(file, settings, log) if is_at_hand(file, settings) else None
 
 
 def is_at_hand(file: AdminKeyFile, settings: Settings) -> bool:
-    """Check whether the admin key exists and can be used without prompting for its passphrase."""
     state = file.state
     return state == "plain" or (state == "locked" and settings.admin_passphrase is not None)
 

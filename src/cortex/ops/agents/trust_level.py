@@ -74,7 +74,6 @@ class ShownKey(Struct, frozen=True, kw_only=True):
 
 
 def keys_of(tx: Tx, name: str) -> list[ShownKey]:
-    """Return every key that an agent ever had, oldest first."""
     rows: list[Any] = tx.execute(
         "SELECT public, custody, projects, from_idx, until_idx, ended FROM vote_key WHERE agent = ?"
         " ORDER BY from_idx, public",
@@ -89,7 +88,6 @@ def keys_of(tx: Tx, name: str) -> list[ShownKey]:
 
 
 def valid_key(tx: Tx, name: str, public: str) -> ShownKey:
-    """Return the agent's key. Raises NotFound for an unknown agent, and KeyNotValid unless the key may sign."""
     verdicts.agent(tx, name)
     key = next((key for key in keys_of(tx, name) if key.public == public), None)
     if key is None:
@@ -103,13 +101,11 @@ def valid_key(tx: Tx, name: str, public: str) -> ShownKey:
 
 
 def check_globs(patterns: list[str]) -> None:
-    """Raise Invalid unless every glob is a single line of text."""
     for glob in patterns:
         fields.check_name("a project", glob)
 
 
 def globs(patterns: list[str], default: list[str]) -> list[str]:
-    """Return a key's projects as an event stores them: sorted and without duplicates."""
     return sorted(set(patterns)) or default
 
 

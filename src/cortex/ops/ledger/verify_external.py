@@ -29,7 +29,6 @@ class ExternalReport(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """0 valid, 1 tampered or refused, 3 could not check."""
         return {"valid": 0, "tampered": 1}.get(self.status, 3)
 
 
@@ -86,7 +85,6 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
 
 
 def _verify_earlier_log(request: VerifyExternal) -> ExternalReport | None:
-    """Return the report on a CORTEX 4 votes log, or None for any other file."""
     from cortex.importers.cortex4 import votes_export  # rarely needed, and every command imports this module
 
     path = fields.path_of(request.path)

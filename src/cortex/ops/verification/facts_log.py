@@ -157,7 +157,6 @@ def _check_logs(
 
 
 def _count_checked_texts(verified: verified_state.VerifiedState, state: chain.LogState) -> int:
-    """Return the number of entries whose texts an earlier verification checked."""
     before = verified.log_state(state.origin)
     return 0 if before is None else min(before.text_size, state.size)
 

@@ -18,7 +18,6 @@ def count_entries(count: int) -> str:
 
 
 def describe_extent(size: int, checked_from: int) -> str:
-    """Describe the size of a log and the part that was read."""
     return count_entries(size) + (f", from entry {checked_from:,} on" if checked_from else "")
 
 
@@ -33,7 +32,6 @@ def describe_unchecked(report: Verification | VotesReport, totals: str, escape: 
 
 
 def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) -> str:
-    """Summarize a verification of the votes log, and name the passes that were skipped."""
     if not report.ok:
         return describe_failure(report)
     if report.origin is None:
@@ -50,7 +48,6 @@ def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) ->
 
 
 def list_outside_notes(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
-    """Yield the comparisons with witnesses and receipts, and any reason why the result could not be saved."""
     yield from map(escape, report.outside)
     if report.not_remembered is not None:
         yield f"result not saved: {escape(report.not_remembered)}"

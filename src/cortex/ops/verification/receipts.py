@@ -40,7 +40,6 @@ class ReceiptsHeld:
 
     @property
     def summary(self) -> list[str]:
-        """The lines for the report."""
         checked = self.checked
         if not self.files:
             return ["receipts: none"]
@@ -137,7 +136,6 @@ class _ReceiptFile:
         self._recheck_offsets: list[int] = []
 
     async def compare(self, mark: ReceiptsMark | None) -> ReceiptsMark | None:
-        """Compare the receipts after the mark, and return the next mark."""
         reading = ReceiptsReading(self._path, mark, lenient=not self._is_explicit)
         try:
             if not await self._read(reading.open):
@@ -169,7 +167,6 @@ class _ReceiptFile:
             raise NotFound(f"{self._path} does not exist", "pass the file in which the agent stores its receipts")
 
     async def _find_suspect_offsets(self, reading: ReceiptsReading) -> list[int]:
-        """Return the file offsets of receipts whose ballots are not in the log."""
         offsets_by_ballot: dict[str, list[int]] = {}
         count = 0
         while part := await self._read(reading.part):

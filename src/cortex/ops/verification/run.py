@@ -53,7 +53,6 @@ class VotesReport(VoteVerification, frozen=True, kw_only=True):
 
 
 def build_task(ctx: Context, task_type: type[Task], **options: Any) -> Task:
-    """Return a task for the context's database. `options` are the other fields of `task_type`."""
     return task_type(
         database=str(ctx.database.path),
         home=str(ctx.settings.home),
@@ -77,7 +76,6 @@ async def _run_task(
 
 
 async def verify_transactions(ctx: Context, task: VerificationTask) -> Verification:
-    """Verify the transactions logs, and compare them with their witnesses."""
     started_at = ctx.now()
     size, notes = await _read_size_and_notes(ctx, task)
     task = structs.replace(task, notes=notes.held)

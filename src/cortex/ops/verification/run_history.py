@@ -44,7 +44,6 @@ class VerificationRun(Struct, frozen=True, kw_only=True):
 
 
 def record_run(tx: Tx, run: VerificationRun) -> None:
-    """Record a run, keeping only the newest INTEGRITY_CHECKS_MAX."""
     # No real id is this large. A forged row would stay the newest forever, and could leave no id for new runs.
     tx.execute("DELETE FROM vote_integrity_checks WHERE id > ?", (limits.SEQ_MAX,))
     tx.execute(
@@ -147,7 +146,6 @@ def _decode_last_run(log: str | None, row: Any) -> LastRun:
 
 
 def _describe_damage(log: str | None, at: str, ok: Any, findings: list[Finding] | None) -> str | None:
-    """Return the reason why a verification cannot have written this row, or None if it is plausible."""
     if log is None:
         return "it names an unknown log"
     if findings is None:
@@ -158,7 +156,6 @@ def _describe_damage(log: str | None, at: str, ok: Any, findings: list[Finding] 
 
 
 def _is_consistent(ok: Any, findings: list[Finding] | None) -> bool:
-    """Check whether the findings are well-formed and agree with the `ok` flag."""
     return findings is not None and ok == (0 if any(each.code != UNCHECKED for each in findings) else 1)
 
 
@@ -171,7 +168,6 @@ def _decode_text(cell: Any) -> str:
 
 
 def _decode_json(cell: Any, kind: Any) -> Any:
-    """Decode a column as JSON, or return None if it is malformed."""
     try:
         return msgspec.json.decode(cell, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError):
@@ -196,7 +192,6 @@ def remember_alarm(home: Path, database: Path, run: VerificationRun) -> str | No
 
 
 def alarms_given(home: Path, database: Path, log: str) -> AlarmsGiven:
-    """Return the times of a log's last alarms. They are empty if the file is missing or unreadable."""
     try:
         return msgspec.json.decode(
             files.read_start(_get_alarm_path(home, database, log), limits.REMEMBERED_FILE_BYTES_MAX), type=AlarmsGiven

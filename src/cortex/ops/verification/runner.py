@@ -56,7 +56,6 @@ def load_remembered(task: LedgerTask) -> VerifiedState:
 
 
 def update_remembered(task: LedgerTask, change: Callable[[VerifiedState], VerifiedState]) -> str | None:
-    """Change the verified state. Return the reason if it could not be saved, or None."""
     return verified_state.update(Path(task.home), Path(task.database), change, mend=task.accept)
 
 
@@ -89,7 +88,6 @@ def own_vkey(key: NodeKey, origin: str) -> str | None:
 
 
 async def in_worker(module: str, task: LedgerTask, result: type[R], progress: Progress) -> R:
-    """Run `module` in a separate process, and return the result of its `run_worker`."""
     process = await asyncio.create_subprocess_exec(
         *build_python_command("-m", module), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
         limit=_LINE_BYTES_MAX,

@@ -112,7 +112,6 @@ class VerificationScheduler:
                     self._log_error(error)
 
     def run_due(self, runner: asyncio.Runner) -> None:
-        """Run the verifications and witness submissions that are due."""
         if not self._context.database.writable:
             return
         try:
@@ -176,7 +175,6 @@ class VerificationScheduler:
         return report.not_remembered or "; ".join(report.unchecked) or None
 
     def _update_witness(self, runner: asyncio.Runner, target: WitnessTarget) -> None:
-        """Submit the last checkpoint of each log to a witness that lacks it."""
         database = self._context.database
 
         def read(run: Callable[[Tx], T], /) -> T:
@@ -195,7 +193,6 @@ class VerificationScheduler:
         (self._backoff.done if succeeded else self._backoff.failed)(target)
 
     def _log_error(self, error: Exception) -> None:
-        """Log an error, unless the database is being closed."""
         if not self._ending.is_set():
             logger.warning(json.dumps({"event": "watch", "why": _describe_error(error)}))
 

@@ -68,7 +68,6 @@ class VoteVerification(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """0 if valid, 1 if tampered with, 3 if there was no log to check."""
         if not self.ok:
             return 1
         return 0 if self.origin is not None else 3
@@ -114,7 +113,6 @@ class PassTimer:
 
 
 def verify(tx: Tx, task: VoteTask, progress: Progress) -> VotesExamined:
-    """Run the requested passes on the snapshot of `tx`, comparing with the verified state."""
     copy_file = replay_copy.copy_path(Path(task.home), Path(task.database))
     report, after = examine(tx, task, runner.load_remembered(task).votes, copy_file, progress)
     return VotesExamined(report=report, remember=after if report.ok else None)
@@ -197,7 +195,6 @@ def examine(
 def _find_reusable(
     task: VoteTask, before: VerifiedVotesLog | None, checked: VotesChecked, findings: Findings
 ) -> VerifiedVotesLog | None:
-    """Return the earlier verification that this one can resume from, if any."""
     if before is None or before.size > checked.size:
         return None
     # Without findings, the integrity pass has hashed these entries to the remembered root.

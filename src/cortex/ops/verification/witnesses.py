@@ -75,7 +75,6 @@ def configured_witnesses(settings: Settings) -> list[WitnessTarget]:
 
 
 def last_checkpoints(tx: Tx) -> list[StoredCheckpoint]:
-    """Return the newest checkpoint of each log that this database appends to."""
     state, checkpoints = chain.active_log(tx), []
     if state is not None and state.checkpoints:
         note = _read_note(chain.open_log(tx, state.id), state.sealed_size)
@@ -133,7 +132,6 @@ async def attest_head(
 
 
 async def ask_witnesses(ctx: Context, stored: StoredCheckpoint, *, wanted: bool | None) -> list[WitnessResult]:
-    """Submit a checkpoint to every configured witness, unless `wanted` is False."""
     targets = configured_witnesses(ctx.settings) if wanted is not False else []
     if wanted and not targets:
         raise Invalid("no witnesses are configured", "set `witnesses`, see docs/ledger.md")
@@ -151,7 +149,6 @@ async def ask_witnesses(ctx: Context, stored: StoredCheckpoint, *, wanted: bool 
 
 
 async def timestamp_checkpoint(ctx: Context, stored: StoredCheckpoint) -> StampedNote:
-    """Return a checkpoint's timestamp, requesting and storing one if it has none."""
     token: bytes | None = await ctx.database.read(lambda tx: _read_token(tx, stored))
     text = checkpoint.split_note(stored.note)[0].encode()
     if token is None:

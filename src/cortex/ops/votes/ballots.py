@@ -119,7 +119,6 @@ class CastVotes(Request["CountedVotes"], frozen=True, kw_only=True):
     ]
 
     def check(self) -> None:
-        """Validate each vote, naming the invalid one in the error."""
         seen: set[object] = set()
         for number, vote in enumerate(self.votes):
             with name_item_in_errors(number, len(self.votes)):

@@ -137,7 +137,6 @@ def _list_candidates(stored: StoredFact) -> list[str]:
 
 
 async def _select_same(ctx: Context, stored: StoredFact, fact_ids: Collection[str]) -> list[Fact]:
-    """Return the current facts among `fact_ids` that certainly say the same as `stored`."""
     if not fact_ids:
         return []
     others = await ctx.database.read(lambda tx: _read_comparable(tx, stored, fact_ids, ctx.now()))
@@ -194,7 +193,6 @@ async def _list_wordings(ctx: Context, stored: StoredFact, same: Sequence[Fact])
 
 
 def _is_independent(ctx: Context, wordings: set[str]) -> bool:
-    """Check whether it is certain that the caller has seen none of the wordings."""
     settings, agent = ctx.settings, ctx.caller.actor
     return shown.can_tell(settings, agent, ctx.caller.grant.key) and not shown.list_shown(settings, agent, wordings)
 

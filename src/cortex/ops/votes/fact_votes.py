@@ -87,7 +87,6 @@ async def read(ctx: Context, request: ReadVotes) -> FactVotes:
 
 
 def to_shown_vote(tx: Tx, vote: standing.HeldVote) -> ShownVote:
-    """Convert a vote for display, adding its reason if this database has the text."""
     row: Any = tx.execute("SELECT reason FROM vote_reason WHERE event_id = ?", (vote.event_id,)).fetchone()
     return ShownVote(
         agent=vote.agent,

@@ -70,7 +70,6 @@ class ReadVoteHistory(Request[VoteHistory], frozen=True, kw_only=True):
 
 
 def _parse_cursor(cursor: str | None) -> int:
-    """Return the id of the row after which a page starts."""
     if cursor is None:
         return 0
     if not (cursor.isascii() and cursor.isdigit() and len(cursor) <= ENTRY_DIGITS_MAX):

@@ -30,7 +30,6 @@ TRUTHS: dict[int | None, Truth] = {number: truth for truth, number in NUMBERS.it
 
 
 def resolution_text(number: int | None) -> str:
-    """Return the display text for the `truth` number of an entry."""
     truth = TRUTHS.get(number)
     return "settled" if truth is None else WORDS[truth]
 

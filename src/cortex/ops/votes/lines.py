@@ -21,7 +21,6 @@ def describe_custody(custody: str | None, separator: str = ", ") -> str:
 
 
 def describe_weight(vote: "CountedVote | ShownVote") -> str:
-    """Describe a vote's weight and contribution, or the reason why it has none."""
     if vote.vote == 0:
         return "no longer counts"
     if vote.why_zero is not None:

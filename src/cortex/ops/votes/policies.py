@@ -100,7 +100,6 @@ def check_jump(log: Log, at: str, hint: str = "confirm it first with `cortex vot
 
 
 def check_policy(wanted: Policy) -> None:
-    """Raise Invalid if the parameters contradict each other."""
     if wanted.floor_e6 >= wanted.ceiling_e6:
         raise Invalid(
             f"floor_e6 ({wanted.floor_e6}) must be below ceiling_e6 ({wanted.ceiling_e6})",
@@ -127,7 +126,6 @@ def _read_policy_view(tx: Tx) -> PolicyView:
 
 
 def _apply_changes(current: Policy, request: SetPolicy) -> Policy:
-    """Return the policy with the requested changes. Raises Invalid for an unknown or out-of-range parameter."""
     plain = msgspec.to_builtins(current)
     plain["prior"] = {level: list(units) for level, units in plain["prior"].items()}
     if request.rule is not None:
@@ -242,7 +240,6 @@ async def confirm_clock(ctx: Context, request: ConfirmClock) -> ClockConfirmed:
 
 
 def _describe_gap(log: Log, at: str) -> ClockConfirmed:
-    """Return the gap to confirm. Raises Conflict if there is none."""
     clock_check.check_sane(at)
     if not logs.is_clock_jump(log, at):
         raise Conflict(

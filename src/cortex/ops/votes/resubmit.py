@@ -59,7 +59,6 @@ class Resubmitted(Struct, frozen=True, kw_only=True):
 
     @property
     def exit_code(self) -> int:
-        """1 if a ballot was refused, and otherwise 0."""
         return 1 if self.refused else 0
 
 
@@ -109,7 +108,6 @@ class ResubmitTally:
         self.refused: list[LeftBallot] = []
 
     def count(self, counted: CountedVote, *, without_reason: bool) -> None:
-        """Count a ballot that is now in the log."""
         if counted.repeated:
             self.repeated += 1
         else:
@@ -165,7 +163,6 @@ def _select_missing(tx: Tx, origin: str, receipts: list[HeldReceipt]) -> list[He
 
 
 def reason_of(receipt: AgentReceipt) -> tuple[str | None, str | None]:
-    """Return a receipt's reason and salt if they match the signed ballot, or else (None, None)."""
     if not isinstance(receipt.reason, str) or not isinstance(receipt.salt, str):
         return None, None
     digest = events.reason_digest(bytes.fromhex(receipt.salt), receipt.reason).hex()

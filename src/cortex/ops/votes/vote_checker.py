@@ -196,7 +196,6 @@ class VoteChecker:
         self._check_key(ballot.key, ballot.agent, target)
 
     def _find_previous_vote(self, vote: NewVote, name: str) -> DecidedVote | None:
-        """Return the vote that already has this vote_id, as it was originally signed."""
         if vote.vote_id is None:
             return None
         row: Any = self._tx.execute(
@@ -259,7 +258,6 @@ def is_in_log(tx: Tx, event_id: str) -> bool:
 
 
 def check_ballot_order(tx: Tx, ballot: Ballot) -> None:
-    """Raise Conflict if a ballot was signed before the agent's current vote on the same revision."""
     later = value(
         tx,
         "SELECT l.at FROM vote_current AS c JOIN vote_ledger AS l ON l.id = c.leaf + 1"
@@ -374,6 +372,5 @@ def keep_reason(tx: Tx, event_id: str, fact: str, salt: bytes, reason: str) -> N
 
 
 def kept_reason(tx: Tx, event_id: str) -> tuple[bytes, str] | tuple[None, None]:
-    """Return the salt and text of an event's reason, or (None, None) if it has none or the text is stored elsewhere."""
     row: Any = tx.execute("SELECT salt, reason FROM vote_reason WHERE event_id = ?", (event_id,)).fetchone()
     return (None, None) if row is None else row

@@ -65,7 +65,6 @@ class AdminKeyFile:
 
     @property
     def state(self) -> State:
-        """Whether the key is absent, plain or locked. Raises Unavailable if the file is not a key."""
         try:
             return _get_state(self._read(self.path))
         except NotFound:
@@ -85,14 +84,12 @@ class AdminKeyFile:
         return self.open(passphrase)
 
     def lock(self, passphrase: str) -> None:
-        """Lock the key with a passphrase. Raises Conflict if it is already locked."""
         with self._lock_for_change():
             if self.state == "locked":
                 raise Conflict(f"the admin key {self.path} is already locked", "unlock it first")
             private_files.replace(self.path, self._encode(self.open().seed, passphrase))
 
     def unlock(self, passphrase: str) -> None:
-        """Remove the key's passphrase. Raises Conflict if it has none."""
         with self._lock_for_change():
             if self.state == "plain":
                 raise Conflict(f"the admin key {self.path} is not locked", "no change is needed")
@@ -109,7 +106,6 @@ class AdminKeyFile:
             return self._open_file(next_path, passphrase)
 
     def take_next(self, *, keep_old: bool = False) -> None:
-        """Replace the key with the prepared one. Raises NotFound if none was prepared."""
         with self._lock_for_rotation():
             next_path = private_files.next_of(self.path)
             prepared = _get_state(self._parse(next_path, private_files.read(next_path, "prepare the next key first")))
@@ -189,7 +185,6 @@ class AdminKeyFile:
 
 
 def origin_in(path: Path) -> str | None:
-    """Return the origin in an admin key file, or None if there is no file. Raises Unavailable if it is invalid."""
     try:
         text = private_files.read(path, _MISSING_HINT)
     except NotFound:

@@ -73,7 +73,6 @@ def check_name(name: str) -> None:
 
 
 def log_folder(origin: str) -> str:
-    """Return the folder name for a votes log. Raises Corrupt for an origin that Cortex would never create."""
     matched = _ORIGIN.fullmatch(origin)
     if matched is None:
         raise Corrupt(
@@ -84,7 +83,6 @@ def log_folder(origin: str) -> str:
 
 
 def agent_path(home: Path, origin: str, name: str) -> Path:
-    """Return the path of the agent's own key."""
     return home / "agents" / log_folder(origin) / f"{_to_file_stem(name)}.key"
 
 
@@ -93,7 +91,6 @@ def receipts_path(home: Path, origin: str, name: str) -> Path:
 
 
 def custody_path(home: Path, origin: str, name: str) -> Path:
-    """Return the path of the key that the server signs with on the agent's behalf."""
     return home / "custody" / log_folder(origin) / f"{_to_file_stem(name)}.key"
 
 
@@ -155,13 +152,11 @@ def import_key(path: Path, name: str | None = None, origin: str | None = None) -
 
 
 def prepare_next(path: Path, new: AgentKey | None = None) -> AgentKey:
-    """Return the next key for a rotation: that of an earlier attempt, or else a new one."""
     with _lock_for_rotation(path) as (current, origin):
         return make(private_files.next_of(path), current.name, origin, new)
 
 
 def take_next(path: Path, *, keep_old: bool = False) -> AgentKey:
-    """Replace the key with the prepared one. Raises NotFound if none was prepared."""
     with _lock_for_rotation(path) as (current, origin):
         prepared = _load_next(path, current.name, origin)
         private_files.take_next(path, keep_old=keep_old)
@@ -244,7 +239,6 @@ def _load_next(path: Path, name: str, origin: str) -> AgentKey:
 
 @contextmanager
 def _lock_for_rotation(path: Path) -> Iterator[tuple[AgentKey, str]]:
-    """Lock the key file, and yield its key and its log's origin."""
     _read(path)  # avoid creating a lock file for a missing key
     with private_files.exclusive(path):
         private_files.refuse_link(path)

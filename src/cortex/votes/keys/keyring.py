@@ -37,7 +37,6 @@ class Keyring:
         self._signers: dict[tuple[str, str], EventSigner] = {}
 
     def cached_key(self, name: str) -> EventSigner | None:
-        """Return a registered agent's key if it is already loaded."""
         return self._signers.get((self.origin or "", name)) if name in self.registered else None
 
     def key_for(self, origin: str, name: str) -> EventSigner | None:
@@ -53,7 +52,6 @@ class Keyring:
         return cached
 
     def server_key(self, origin: str, name: str) -> EventSigner:
-        """Return the key that the server holds for an agent, creating it if necessary."""
         path = agent_keys.custody_path(self.home, origin, name)
         key = signer(agent_keys.make(path, name, origin, self.derive_key(origin, name)), "server", path)
         self._signers[origin, name] = key
@@ -70,7 +68,6 @@ class Keyring:
         return AgentKey(name, hmac.digest(self._cluster_secret.load_or_make(), subject, "sha256"))
 
     def forget_key(self, origin: str, name: str) -> None:
-        """Remove an agent's key from the cache."""
         self._signers.pop((origin, name), None)
 
     def forget(self) -> None:
@@ -86,7 +83,6 @@ def signer(key: AgentKey, custody: Custody, path: Path | None = None) -> EventSi
 
 
 def sign(event: Event, *keys: EventSigner) -> Signed:
-    """Sign an event with `keys`, in that order. Raises KeyNotValid if the event requires other keys."""
     if tuple(key.public for key in keys) != events.signers(event):
         raise KeyNotValid(
             f"wrong signing keys for an event of kind {events.kind_of(event)}", "pass the keys that the event names"

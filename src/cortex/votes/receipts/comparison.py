@@ -91,7 +91,6 @@ def own_files(home: Path, origin: str) -> list[Path]:
 
 
 def _list_agent_folder(home: Path, origin: str) -> list[Path]:
-    """List the folder of a log's agents. Raises Corrupt for an invalid origin."""
     folder = home / "agents" / agent_keys.log_folder(origin)
     if files.stat_or_none(folder) is None:
         return []
@@ -139,7 +138,6 @@ def _drop_reasons_from_file(path: Path, facts: tuple[str, ...]) -> str | None:
 
 
 def latest_receipts(paths: Iterable[Path]) -> list[HeldReceipt]:
-    """Return the latest receipt of each ballot in each file. Raises NotFound, Corrupt or Unavailable."""
     return [HeldReceipt(path, receipt) for path in paths for receipt in receipt_file.ballots(path).values()]
 
 
@@ -192,7 +190,6 @@ class _SnapshotComparison:
         self._restore_points: list[RestorePoint] | None = None
 
     def doubts(self, receipt: AgentReceipt) -> bool:
-        """Count a receipt, and check whether it belongs to this log but does not match its entry."""
         if receipt.ballot.get("log") != self._log.origin:
             self.checked.others += 1
             return False
@@ -201,14 +198,12 @@ class _SnapshotComparison:
         return not exists or self._read_leaf_hash(receipt.idx) != merkle.leaf_hash(receipt.leaf.encode())
 
     def weigh(self, receipt: AgentReceipt, claims: dict[ReceiptPlace, ReceiptClaim]) -> None:
-        """Add a receipt to the claim for its position."""
         place = ReceiptPlace(receipt.key, receipt.idx, merkle.leaf_hash(receipt.leaf.encode()))
         claim = claims.setdefault(place, ReceiptClaim(receipt.id))
         claim.proved = claim.proved or self._has_valid_proof(receipt, place.hashed)
         claim.promised = claim.promised or (not claim.proved and self._has_valid_promise(receipt, place.hashed))
 
     def receipt(self, suspects: SuspectReceipts, place: ReceiptPlace) -> None:
-        """Compare the claim for one position with the log."""
         claim = suspects.claims[place]
         if place.idx < self._log.size:
             if self._read_leaf_hash(place.idx) != place.hashed:
@@ -231,7 +226,6 @@ class _SnapshotComparison:
             return None  # the integrity pass reports the damaged leaf
 
     def _has_valid_promise(self, receipt: AgentReceipt, hashed: bytes) -> bool:
-        """Check whether a key of the log promised this leaf at this index."""
         if receipt.promise is None:
             return False
         try:
@@ -241,7 +235,6 @@ class _SnapshotComparison:
         return (signed.idx, signed.leaf_hash) == (receipt.idx, hashed)
 
     def _has_valid_proof(self, receipt: AgentReceipt, hashed: bytes) -> bool:
-        """Check whether the receipt proves the entry against a checkpoint that a key of the log signed."""
         if receipt.proof is None:
             return False
         try:
@@ -251,7 +244,6 @@ class _SnapshotComparison:
         return idx == receipt.idx
 
     def _list_vkeys(self) -> list[str]:
-        """Return every key that has ever signed for the log."""
         if self._vkeys is None:
             self._vkeys = signing_vkeys(self._tx, self._log)
         return self._vkeys
@@ -286,7 +278,6 @@ class RestorePoint:
 
 
 def list_restore_points(tx: Tx, log: Log) -> list[RestorePoint]:
-    """Return the points at which the log was restored, oldest first."""
     points, previous_vkey = [], ""
     for event in _iter_vkey_events(tx):
         if isinstance(event, LogRestored):
@@ -303,12 +294,10 @@ def list_restore_points(tx: Tx, log: Log) -> list[RestorePoint]:
 
 
 def signing_vkeys(tx: Tx, log: Log) -> list[str]:
-    """Return the log's current signing key, followed by its earlier ones."""
     return list(dict.fromkeys([log.vkey, *(event.vkey for event in _iter_vkey_events(tx))]))
 
 
 def _iter_vkey_events(tx: Tx) -> Iterator[Genesis | LogRestored]:
-    """Yield the events that name a signing key for the log, oldest first."""
     # Read bytes, because invalid UTF-8 in a text column would abort the query.
     rows: Any = tx.execute(
         "SELECT kind, CAST(event AS BLOB) FROM vote_ledger WHERE kind IN ('genesis', 'restored') ORDER BY id"

@@ -25,7 +25,6 @@ class Promise:
 
 
 def sign(origin: str, idx: int, leaf_hash: bytes, signer: Signer) -> str:
-    """Return the promise as a signed note. Raises Invalid for values that `parse` would reject."""
     promise = Promise(origin, idx, leaf_hash)
     text = _format_body(promise)
     try:

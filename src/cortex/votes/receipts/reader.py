@@ -62,16 +62,13 @@ class ReceiptsReading:
         return self._file is not None
 
     def close(self) -> None:
-        """Close the file. Safe to call twice."""
         self._stack.close()
 
     @property
     def end(self) -> int:
-        """The offset at which the last complete line ends."""
         return 0 if self._file is None else self._file.end
 
     def part(self) -> list[PlacedReceipt]:
-        """Return the next receipts, up to about RECEIPTS_PART_BYTES. Return an empty list at the end."""
         chunk: list[PlacedReceipt] = []
         with self._translate_errors():
             for offset, receipt in islice(self._lines, limits.RECEIPTS_PART):
@@ -100,7 +97,6 @@ class ReceiptsReading:
 
 
 def _compute_mark(file: ReceiptsFile, offset: int) -> ReceiptsMark | None:
-    """Return the mark for an offset, or None if the offset is outside the file."""
     if not 0 < offset <= file.end:
         return None
     before = min(offset, _COMPARED_BYTES)

@@ -55,7 +55,6 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def is_of_its_leaf(self) -> bool:
-        """Whether the leaf contains this ballot and the index that the receipt states."""
         try:
             decoded = _leaves.decode(self.leaf)
         except (msgspec.DecodeError, RecursionError):
@@ -87,15 +86,12 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
         )
 
     def explains(self, fact: str) -> bool:
-        """Check whether this is a vote on `fact` and includes its reason."""
         return self.ballot.get("fact") == fact and self.reason is not UNSET
 
     def without_reason(self, fact: str) -> "AgentReceipt":
-        """Return the receipt without its reason if the vote is on `fact`, or else unchanged."""
         return msgspec.structs.replace(self, reason=UNSET, salt=UNSET) if self.explains(fact) else self
 
     def explained(self, reason: str | None, salt: bytes | None) -> "AgentReceipt":
-        """Return the receipt with the ballot's reason and salt, if there are any."""
         if reason is None or salt is None:
             return self
         return msgspec.structs.replace(self, reason=reason, salt=salt.hex())

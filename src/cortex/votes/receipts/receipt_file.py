@@ -106,7 +106,6 @@ class ReceiptsFile:
         return _iter_with_offsets(self.file, self.path, self.end, self.tail, start, mentioning, self.odd)
 
     def of_ballot(self, ballot: str) -> Iterator[AgentReceipt]:
-        """Yield every receipt of the ballots with this id."""
         encoded_id = msgspec.json.encode(ballot)
         return (receipt for _, receipt in self.placed(mentioning=encoded_id) if receipt.id == ballot)
 
@@ -246,7 +245,6 @@ def _encode_line(receipt: AgentReceipt) -> bytes:
 
 
 def _iter_locked(handle: int, path: Path) -> Iterator[AgentReceipt]:
-    """Yield every receipt of a file that the caller has locked."""
     size = os.fstat(handle).st_size
     end = _find_end_of_lines(handle, path, size)
     tail = _read_at(handle, size - end, end)
@@ -369,7 +367,6 @@ def _iter_with_offsets(
 
 
 def _skip_rest_of_line(file: io.BufferedReader, line: bytes) -> int:
-    """Skip to the end of a partly read line, and return the number of bytes skipped."""
     passed = 0
     while line and not line.endswith(b"\n"):
         line = file.readline(limits.RECEIPT_LINE_BYTES_MAX + 1)

@@ -44,12 +44,10 @@ class CheckpointChecker:
         self._expected[size] = (source, root)
 
     def next(self) -> int | None:
-        """Return the next size at which a root is expected."""
         sizes = list(self._expected) if self._row is None else [*self._expected, self._row[1]]
         return min(sizes, default=None)
 
     def check_size(self, size: int, root: bytes, ts: str) -> None:
-        """Compare the expected roots with the tree of `size` leaves, whose last leaf has the time `ts`."""
         self._size = size
         source, expected = self._expected.pop(size, ("", root))
         if root != expected:
@@ -94,7 +92,6 @@ class CheckpointChecker:
         return None
 
     def _verify_row(self, row: _Row) -> bytes | None:
-        """Return a checkpoint's signed root. If the checkpoint is invalid, add a finding and return None."""
         number, size, root, note, _ = row
         vkey = self._vkey_at(size)
         if vkey is None:

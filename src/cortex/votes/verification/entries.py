@@ -195,7 +195,6 @@ def _is_chunk_valid(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
 
 
 def _check_row(walk: _Walk, row: Row) -> bytes:
-    """Check one row and its link to the previous one. Return the hash of its bytes."""
     number, ts, prev, stored = row[0], row[13], row[16], row[17]
     idx = number - 1
     if idx != walk.next:
@@ -255,12 +254,10 @@ def _track_event(walk: _Walk, event: Event, size: int) -> None:
 
 
 def _find_vkey_at(walk: _Walk, size: int) -> str | None:
-    """Return the key that signs checkpoints of `size` leaves."""
     return next((vkey for since, vkey in reversed(walk.vkeys) if since <= size), None)
 
 
 def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes]) -> None:
-    """Compare the roots of the batches that a chunk completes."""
     batch = walk.batch
     before = len(batch)
     batch += [(row[0], hashed, row[13]) for row, hashed in zip(rows, hashes, strict=True) if row[1] == "vote"]
@@ -306,7 +303,6 @@ def _check_first(tx: Tx, log: Log, walk: _Walk) -> None:
 
 
 def _check_state(tx: Tx, log: Log, walk: _Walk) -> None:
-    """Check the state row, and that no extra nodes or batches are stored."""
     walked: dict[str, object] = {
         "vkey": walk.vkeys[-1][1] if walk.vkeys else "", "admin": bytes.fromhex(walk.admin), "policy": walk.policy,
         "size": walk.size, "head": walk.head, "range": merkle.range_encode(walk.range), "ts": walk.ts,

@@ -34,7 +34,6 @@ class KeyHistory:
     revoked: set[str] = field(default_factory=set)
 
     def of_agent(self, key: bytes, agent: str) -> str | None:
-        """Return the reason why a key may not sign for an agent at this point, or None."""
         if self.owner.get(key, agent) != agent or key not in self.owner:
             return f"the key {key.hex()[:16]}… does not belong to agent {agent}"
         if key in self.ended:
@@ -42,15 +41,12 @@ class KeyHistory:
         return None
 
     def find_admin_key_fault(self, key: str) -> str | None:
-        """Return the reason why a key may not sign as the admin at this point, or None."""
         return None if bytes.fromhex(key) == self.admin else f"{key[:16]}… was not the admin key at this entry"
 
     def is_new(self, key: str) -> str | None:
-        """Return the reason why a key may not be added at this point, or None."""
         return f"the key {key[:16]}… was already used in this log" if bytes.fromhex(key) in self.owner else None
 
     def find_agent_fault(self, name: str) -> str | None:
-        """Return a message if the agent is not registered at this point, or None."""
         return None if name in self.agents else f"agent {name} was not registered at this entry"
 
 
@@ -78,7 +74,6 @@ def keys_at(tx: Tx, copy: Tx | None, origin: str, size: int) -> KeyHistory:
 
 
 def _load(copy: Tx, keys: KeyHistory, size: int) -> None:
-    """Load the keys from a replay copy of at most `size` leaves."""
     for public, agent, until in copy.execute(
         "SELECT public, agent, until_idx FROM vote_key WHERE from_idx < ? ORDER BY from_idx", (size,)
     ):
@@ -146,7 +141,6 @@ _RULES: dict[type[Event], Callable[[KeyHistory, Any], str | None]] = {
 
 
 def apply_event(keys: KeyHistory, event: Event) -> None:
-    """Update the keys with the effect of an event."""
     match event:
         case Genesis(key=key):
             _add_key(keys, key, None)

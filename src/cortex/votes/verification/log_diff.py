@@ -61,7 +61,6 @@ def events_beyond(tx: Tx, other: str, origin: str, diff: LogDiff) -> Iterator[tu
 
 
 def _verify_event(row: tuple[Any, ...], origin: str, keys: KeyHistory) -> Event | None:
-    """Return the event in a row of LEAF_COLUMNS, or None if it is malformed or not validly signed."""
     kind, signature = row[1], row[14]
     try:
         encoded = logs.event_bytes(row, origin)

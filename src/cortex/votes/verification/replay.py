@@ -49,7 +49,6 @@ def replay(leaves: Iterable[tuple[Signed, str]]) -> Tx:
 
 
 def read_events(tx: Tx, origin: str) -> Iterator[tuple[Signed, str]]:
-    """Yield the log's events with their times, in the form that `replay` takes."""
     size = events.SIGNATURE_BYTES
     for row in tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger ORDER BY id"):
         signature: Any = row[14]
@@ -161,7 +160,6 @@ def _replay(
 
 
 def _read_time(row: _Row, origin: str, findings: Findings) -> str | None:
-    """Return a leaf's time. If it is invalid, add a finding and return None."""
     if times.is_stored(row[13]):
         return str(row[13])
     findings.add("LEAF_FORM", f"invalid time {row[13]!r}", origin=origin, entry=row[0] - 1)
@@ -218,7 +216,6 @@ def _count_leaf(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None
 
 
 def _to_finding_code(event: Event, error: CortexError | OverflowError) -> str:
-    """Return the finding code for a logged event that the rules reject with `error`."""
     if isinstance(error, ClockAhead | OverflowError):
         return "TIME_ORDER"
     if isinstance(error, Conflict) and isinstance(event, LogRestored):
@@ -243,7 +240,6 @@ class _Table:
         return [str(row[1]) for row in self.copy.execute(f"PRAGMA table_info({self.name})")]
 
     def describe_difference(self, stored: _Row | None, replayed: _Row | None) -> str:
-        """Describe how a stored row differs from the replayed one, with both values of each differing column."""
         if stored is None or replayed is None:
             return (
                 f"is {'missing' if stored is None else 'present'}, but replaying the votes gives "
@@ -259,7 +255,6 @@ class _Table:
 
 
 def _compare(table: _Table, stored: Iterable[_Row], replayed: Iterable[_Row], origin: str, findings: Findings) -> None:
-    """Compare the stored and the replayed rows, both sorted by key."""
     key = table.key
     lefts, rights = iter(stored), iter(replayed)
     left, right = next(lefts, None), next(rights, None)
@@ -282,7 +277,6 @@ def _format_value(value: object) -> str:
 
 
 def _compare_touched(tx: Tx, copy: Tx, origin: str, findings: Findings) -> None:
-    """Compare the rows that the replay wrote to."""
     for key in copy.execute("SELECT fact, digest FROM temp.touched_text ORDER BY 1, 2").fetchall():
         for table in _BY_TEXT:
             columns = _DERIVED_TABLES[table]

@@ -46,7 +46,6 @@ class ReplayCopy:
             self._begin(on_disk=True)
 
     def start_anew(self, *, on_disk: bool = True) -> None:
-        """Continue with an empty copy."""
         self.close()
         self.resumed = False
         self._begin(on_disk=on_disk)
@@ -118,7 +117,6 @@ def _open_existing(file: Path, tx: Tx, origin: str, size: int, root: bytes) -> T
 
 
 def _is_prefix(copy: Tx, tx: Tx, origin: str, size: int, root: bytes) -> bool:
-    """Check with a consistency proof whether the copy holds a prefix of this log."""
     if migrate.version(copy) != len(migrate.load_migrations()):
         return False
     state = logs.state(copy)
@@ -147,7 +145,6 @@ def _create_temporary(file: Path) -> Path | None:
 
 
 def _is_in_use(file: Path) -> bool:
-    """Check whether another verification has the file locked."""
     try:
         with closing(apsw.Connection(str(file), flags=apsw.SQLITE_OPEN_READWRITE)) as connection:
             connection.execute("BEGIN EXCLUSIVE").fetchall()
@@ -159,7 +156,6 @@ def _is_in_use(file: Path) -> bool:
 
 
 def _replace(new: Path, file: Path) -> None:
-    """Replace the previous copy with a finished one, unless another verification is using it."""
     if file.is_file() and _is_in_use(file):
         raise BlockingIOError(errno.EBUSY, "another verification is using it")
     # The journal of a run that crashed would be played back into the new file.
